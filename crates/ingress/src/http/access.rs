@@ -1,6 +1,6 @@
-//! The handlers about credentials and the audit log.
+//! Handlers for credentials, approvals and the audit log.
 //!
-//! Not here: shapes (`super`). A token is made here, shown once, and kept as a hash alone.
+//! A token is generated here and returned once. Only its hash is stored.
 
 use api::{
     Approval, ApprovalList, AuditEventList, AuditQuery, AuthMethod, Credential, CredentialCreated,
@@ -28,7 +28,7 @@ use super::permits::{Need, permit};
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
 
-/// What the audit log calls callers at loopback, nodes, the cluster itself, and whoever has the token to join.
+/// Actor names that the audit log reserves for loopback callers, nodes, the cluster and the join token.
 const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
 
 pub(super) fn routes() -> Vec<Route> {
@@ -42,36 +42,49 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Everybody who may come in. Who has a say on some task hubs sees those who are let in for no others.
-#[utoipa::path(get, path = "/api/v1/credentials", tag = "access", operation_id = "listCredentials", responses((status = 200, body = CredentialList)))]
+/// Lists credentials.
+///
+/// A caller scoped to some task hubs sees only credentials limited to those hubs.
+#[utoipa::path(
+    get, path = "/api/v1/credentials",
+    tag = "access", operation_id = "listCredentials",
+    responses((status = 200, body = CredentialList))
+)]
 async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
     let credentials = manageable_credentials(&app).await?;
     Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
 }
 
-/// Lets somebody in. The answer has his token, which nobody can be told again.
-#[utoipa::path(post, path = "/api/v1/credentials", tag = "access", operation_id = "createCredential", request_body = NewCredential, responses((status = 201, body = CredentialCreated)))]
+/// Creates a credential.
+///
+/// The token is returned only in this response.
+#[utoipa::path(
+    post, path = "/api/v1/credentials",
+    tag = "access", operation_id = "createCredential",
+    request_body = NewCredential,
+    responses((status = 201, body = CredentialCreated))
+)]
 async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Result<Response, Problem> {
-    // A certificate may have several names, and counts as the first credential that has one: another for it could take
-    // from its holder what he may do on other hubs.
+    // A certificate can have several names and authenticates as the first matching credential. A new
+    // credential could therefore override its holder's permissions on other hubs.
     let touched = if new.proof == AuthMethod::Certificate { &[] } else { new.hubs.as_slice() };
     authorize_credential(&app.caller()?, touched)?;
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
     }
     if RESERVED_NAMES.contains(&new.name.as_str()) {
-        let detail = format!("the audit log says {:?} of deeds that no credential has done", new.name);
+        let detail = format!("the name {:?} is reserved by the audit log; choose another", new.name);
         return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
     if new.app.as_deref() == Some("") {
         return Err(Problem::new(
             &codes::CREDENTIAL_INVALID,
-            "app is empty: leave it out for an app of its own",
+            "app must not be empty; omit it to use the credential's name",
         ));
     }
     let expires = new.expires_at.as_deref().map(|text| {
         let time = rfc3339::parse(text).map(|(seconds, nanos)| Timestamp::new(seconds, nanos));
-        time.ok_or_else(|| Problem::new(&codes::BODY_INVALID, "expires_at is no time of RFC 3339"))
+        time.ok_or_else(|| Problem::new(&codes::BODY_INVALID, "expires_at must be an RFC 3339 time"))
     });
     // Two ids are 256 random bits.
     let token = (new.proof == AuthMethod::Token)
@@ -89,8 +102,15 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
     Ok((StatusCode::CREATED, JsonBody(created)).into_response())
 }
 
-/// Lets somebody in no more, on every node within seconds; what he has open ends.
-#[utoipa::path(delete, path = "/api/v1/credentials/{name}", tag = "access", operation_id = "revokeCredential", params(("name" = String, Path)), responses((status = 204, description = "Revoked")))]
+/// Revokes a credential.
+///
+/// All nodes reject it within seconds and end its open calls.
+#[utoipa::path(
+    delete, path = "/api/v1/credentials/{name}",
+    tag = "access", operation_id = "revokeCredential",
+    params(("name" = String, Path)),
+    responses((status = 204, description = "Revoked"))
+)]
 async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<StatusCode, Problem> {
     let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
     if !is_for_all && manageable_credentials(&app).await?.iter().all(|known| known.name != name) {
@@ -100,7 +120,7 @@ async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<Stat
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The credentials on which the caller has a say.
+/// The credentials that the caller may manage.
 async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
     let caller = app.caller()?;
     permit(&caller, Need::Somewhere(Action::Secure), "")?;
@@ -116,7 +136,7 @@ async fn change(app: &App, command: Command, name: &str) -> Result<(), Problem> 
     Err(refused(refusal, name, count))
 }
 
-/// Why a credential was not changed. `count`: how many there are.
+/// Explains a rejected credential change. `count` is the number of existing credentials.
 fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
     match refusal {
         Refusal::NotFound => {
@@ -125,17 +145,21 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
         Refusal::Exists => Problem::new(&codes::CREDENTIAL_EXISTS, format!("{name:?} exists")),
         Refusal::Invalid if count >= CREDENTIALS_MAX as usize => {
             let detail = format!(
-                "there are {count} credentials, and no more are kept; make room with `outlast credential revoke \
-                 NAME`: `outlast credential list` says whose time is over"
+                "the limit of {count} credentials is reached; find expired ones with `outlast \
+                 credential list` and remove them with `outlast credential revoke NAME`"
             );
             Problem::new(&codes::CREDENTIAL_INVALID, detail)
         }
-        _ => Problem::new(&codes::CREDENTIAL_INVALID, format!("{name:?} cannot be created so")),
+        _ => Problem::new(&codes::CREDENTIAL_INVALID, format!("credential {name:?} is invalid")),
     }
 }
 
-/// Deeds that need a second person, and have not been done.
-#[utoipa::path(get, path = "/api/v1/approvals", tag = "access", operation_id = "listApprovals", responses((status = 200, body = ApprovalList)))]
+/// Lists open two-person approval requests.
+#[utoipa::path(
+    get, path = "/api/v1/approvals",
+    tag = "access", operation_id = "listApprovals",
+    responses((status = 200, body = ApprovalList))
+)]
 async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let now = app.backend.wall();
@@ -144,14 +168,21 @@ async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Pro
     Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
 }
 
-/// Approves what somebody else wants to do. It is done when that person asks again.
-#[utoipa::path(post, path = "/api/v1/approvals/{number}", tag = "access", operation_id = "approve", params(("number" = u64, Path)), responses((status = 204, description = "Approved")))]
+/// Approves another person's request.
+///
+/// The requester must then repeat the operation.
+#[utoipa::path(
+    post, path = "/api/v1/approvals/{number}",
+    tag = "access", operation_id = "approve",
+    params(("number" = u64, Path)),
+    responses((status = 204, description = "Approved"))
+)]
 async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let approve = audited(app.caller()?.name(), Command::Approve(Approve { number }));
     match app.backend.change_access(approve).await? {
         Reply::Refused(Refusal::NotFound) => {
-            let detail = format!("nothing waits under number {number}, or its time is over");
+            let detail = format!("approval request {number} does not exist or has expired");
             Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, detail))
         }
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
@@ -159,8 +190,15 @@ async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Resu
     }
 }
 
-/// Who did what. Each deed has a hash over itself and the one before.
-#[utoipa::path(get, path = "/api/v1/audit", tag = "access", operation_id = "listDeeds", params(AuditQuery), responses((status = 200, body = AuditEventList)))]
+/// Lists audit events.
+///
+/// Each event's hash covers the previous one.
+#[utoipa::path(
+    get, path = "/api/v1/audit",
+    tag = "access", operation_id = "listDeeds",
+    params(AuditQuery),
+    responses((status = 200, body = AuditEventList))
+)]
 async fn audit(
     State(app): State<App>,
     Params(query): Params<AuditQuery>,
@@ -171,7 +209,7 @@ async fn audit(
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
     let page = app.node()?.deeds(after, limit).await?;
-    // Names are a help: the log is shown without them too.
+    // Names are optional, so a failed layout read must not hide the log.
     let layout = app.backend.layout().await.unwrap_or_default();
     let events = page.deeds.iter().map(|view| audit::to_event(view, &layout)).collect();
     Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last) }))
@@ -213,7 +251,7 @@ mod tests {
     #[test]
     fn who_finds_no_room_for_a_credential_is_told_how_to_make_some() {
         let told = |count| refused(Refusal::Invalid, "ann", count).detail().to_owned();
-        assert!(told(1_000).starts_with("there are 1000 credentials, and no more are kept; make room"));
-        assert_eq!(told(999), "\"ann\" cannot be created so");
+        assert!(told(1_000).starts_with("the limit of 1000 credentials is reached; find expired"));
+        assert_eq!(told(999), "credential \"ann\" is invalid");
     }
 }

@@ -1,7 +1,7 @@
-//! What the HTTP API needs of a node: a narrow door, so that the API can be tested without one.
+//! The node operations that handler tests replace with a fake.
 //!
-//! `node` is the real one. Answers come once they are durable; an error is a [`Problem`] already,
-//! because only the node knows whether something may have happened.
+//! `NodeApi` is the real implementation. Writes return once they are durable. Errors are already
+//! [`Problem`]s, because only the node knows whether a write may have been applied.
 
 use std::fmt;
 use std::future::Future;
@@ -35,34 +35,34 @@ use super::convert::status_name;
 use super::entities::{EntityFilter, EntityPage};
 use super::problem::Problem;
 
-/// An answer to come.
+/// The future returned by a backend call.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
 
-/// Which instances of a hub are asked for.
+/// Selects instances of a hub.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Any of these; empty: all.
+    /// Matches any of these. Empty matches all.
     pub statuses: Vec<StatusFilter>,
-    /// Beginning of the id.
+    /// Instance ID prefix.
     pub prefix: String,
-    /// Created then or later.
+    /// Inclusive lower bound of the creation time.
     pub created_from: Option<Timestamp>,
-    /// Created before.
+    /// Exclusive upper bound of the creation time.
     pub created_before: Option<Timestamp>,
-    /// Whether inputs, outputs and custom statuses are wanted.
+    /// Whether to include inputs, outputs and custom statuses.
     pub values: bool,
 }
 
-/// What a list of instances may be asked for by the word of a status.
+/// One value of the `status` filter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum StatusFilter {
-    /// Those that are shown with it.
+    /// Instances with this status.
     Of(Status),
-    /// Those that no worker can take; they are shown as what they were before.
+    /// Instances that no worker can run. They keep their previous status.
     Stuck,
 }
 
-/// As a status alone: cursors are bound to the filter's text, and older nodes read them too.
+/// Prints the bare status. Cursors hash this text and must stay valid on older nodes.
 impl fmt::Debug for StatusFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -73,17 +73,17 @@ impl fmt::Debug for StatusFilter {
 }
 
 impl StatusFilter {
-    /// The word for [`Self::Stuck`].
+    /// The query value for [`Self::Stuck`].
     pub const STUCK: &str = "stuck";
 
-    /// Reads the word.
+    /// Parses a query value.
     pub fn parse(word: &str) -> Option<Self> {
         if word == Self::STUCK { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
     }
 }
 
 impl Filter {
-    /// The statuses that are looked through; empty: all.
+    /// The statuses to scan. Empty means all.
     pub fn shown(&self) -> Vec<Status> {
         let shown = self.statuses.iter().flat_map(|wanted| match wanted {
             StatusFilter::Of(status) => vec![*status],
@@ -92,7 +92,7 @@ impl Filter {
         shown.collect()
     }
 
-    /// What the partitions are asked for.
+    /// The filter sent to partitions.
     pub(super) fn of_partitions(&self) -> InstancesFilter {
         InstancesFilter {
             statuses: self.shown().into_iter().map(status_name).collect(),
@@ -102,7 +102,7 @@ impl Filter {
         }
     }
 
-    /// Whether an instance of this status is meant.
+    /// Whether an instance matches the status filter.
     pub fn includes(&self, status: Status, is_stuck: bool) -> bool {
         let is = |wanted: &StatusFilter| match wanted {
             StatusFilter::Of(wanted) => *wanted == status,
@@ -112,12 +112,12 @@ impl Filter {
     }
 }
 
-/// A page of instances and where the next one begins.
+/// A page of instances.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// The instances.
+    /// Sorted by partition and ID.
     pub instances: Vec<Instance>,
-    /// What to ask for the next page with; `None` on the last one.
+    /// Position of the next page, or `None` on the last.
     pub next: Option<String>,
 }
 
@@ -128,17 +128,17 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Whether queries work.
     fn is_ready(&self) -> bool;
-    /// Whether the node may act for its partitions.
+    /// Whether the node holds its node lease and is still a member.
     fn serves(&self) -> bool;
-    /// Whether its log has failed, and there are no other nodes to pass calls on to.
+    /// Whether the WAL has failed and there are no peers to forward to.
     fn has_halted(&self) -> bool;
-    /// Time since some fixed point, never going back.
+    /// Monotonic time.
     fn monotonic(&self) -> Duration {
         self.clock().monotonic()
     }
-    /// What says so.
+    /// The node's clock.
     fn clock(&self) -> Arc<dyn Clock>;
-    /// The time of day.
+    /// Wall-clock time.
     fn wall(&self) -> Timestamp {
         timestamp(self.clock().wall())
     }
@@ -150,77 +150,77 @@ pub trait Backend: Send + Sync + 'static {
     fn status(&self) -> Answer<'_, NodeStatus>;
     /// All hubs by name, deleted ones too.
     fn hubs(&self) -> Answer<'_, Vec<Hub>>;
-    /// A hub as the catalog said when it was heard last, with its instances counted.
+    /// A hub from the cached catalog, with instance counts.
     fn cached_hub(&self, name: String) -> Answer<'_, Option<Hub>> {
         Box::pin(async move { Ok(self.hubs().await?.into_iter().find(|hub| hub.name == name)) })
     }
-    /// Creates a hub; the node's settings say what `new` leaves open. `by`: who says so.
+    /// Creates a hub, with defaults from the node's settings. `by` is the actor for the audit log.
     fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, Hub>;
-    /// What would create such a hub in a cluster that is laid out so.
+    /// Builds the command that would create the hub in this layout.
     fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub>;
-    /// Carries a plan out, or says why not.
+    /// Applies a plan atomically.
     fn apply_plan(&self, plan: catalog::ApplyPlan) -> Answer<'_, catalog::Reply>;
-    /// Deletes a hub so that it can be brought back. `by`: who says so, here and below.
+    /// Soft-deletes a hub.
     fn delete_hub(&self, name: String, by: String) -> Answer<'_, Hub>;
-    /// Brings a deleted hub back.
+    /// Reverses a soft delete.
     fn undelete_hub(&self, name: String, by: String) -> Answer<'_, Hub>;
-    /// Removes a deleted hub for good.
+    /// Permanently removes a deleted hub.
     fn remove_hub(&self, name: String, by: String) -> Answer<'_, ()>;
-    /// Everybody who may come in.
+    /// Reads all credentials.
     fn credentials(&self) -> Answer<'_, Vec<CredentialView>>;
-    /// Changes who may come in, at once on this node; or writes a deed down.
+    /// Proposes a catalog command. A credential change takes effect on this node immediately.
     fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply>;
 
     /// The cluster's nodes, hubs and placements.
     fn layout(&self) -> Answer<'_, Layout>;
-    /// The same, with the replicas that vote in some partitions, where their leaders answer soon.
+    /// The layout, with the voters of the selected partitions whose leaders respond in time.
     fn layout_with(&self, voters: VotersOf) -> Answer<'_, Layout>;
-    /// The same, or what was heard last where the catalog does not answer soon; then also when that was.
+    /// Like `layout_with`, but falls back to the cached layout and then also returns its time.
     fn layout_or_cached(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)>;
-    /// What is reported of health, if the catalog says so soon.
+    /// Reads health reports, with a short timeout.
     fn reports(&self) -> Answer<'_, Vec<Report>>;
-    /// What is wrong with the locks of each hub that says so in time.
+    /// Checks entity locks, omitting hubs that do not respond in time.
     fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>>;
-    /// The lease of each open hub, as the catalog told it last.
+    /// The cached lease of each open hub.
     fn cached_leases(&self) -> Result<Vec<Lease>, Problem>;
-    /// Which node this is, and what is wrong with it.
+    /// This node's ID and its health findings about itself.
     fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem>;
-    /// What the catalog said last, where the node keeps that: one that is alone has no need to.
+    /// The cached layout. `None` in a single-node deployment.
     fn layout_heard_last(&self) -> Option<Layout> {
         None
     }
-    /// Waits a few seconds at most until another node than this one leads a partition.
+    /// Waits up to a few seconds for a leader other than the given node.
     fn await_other_leader(&self, _group: (HubId, PartitionId), _than: NodeId) -> Answer<'_, ()> {
         Box::pin(async { Ok(()) })
     }
-    /// Has a node lead a partition for a while; `false`: it does not come to that soon.
+    /// Transfers leadership and pins it for a while. Returns `false` on timeout.
     fn move_leader(&self, group: (HubId, PartitionId), to: NodeId) -> Answer<'_, bool>;
-    /// Changes what the catalog says of a node, or of health; no other node has to hear of it at once.
+    /// Proposes a node or health command that peers need not learn of immediately.
     fn change_layout(&self, command: catalog::Command) -> Answer<'_, catalog::Reply>;
-    /// Which site owns a hub, and what there is to know before it moves.
+    /// Reads a hub's lease with the layout and node liveness.
     fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus>;
-    /// What a hub would find at another site.
+    /// Asks the partitions how ready a target site and app are.
     fn prospect(&self, hub: String, to: (String, String)) -> Answer<'_, Preflight>;
-    /// The first of these sites at which a hub has workers of an app, else the first of all.
+    /// The first site that has workers of the app, or else the first site.
     fn first_with_workers(&self, hub: String, sites: Vec<String>, app: String) -> Answer<'_, Option<String>>;
-    /// A hub's lease, and then the newest changes of it.
+    /// Reads a hub's lease, then its latest changes.
     fn lease_and_changes(&self, hub: HubId) -> Answer<'_, (Lease, Vec<LeaseChange>)>;
-    /// Changes what the catalog says of a lease.
+    /// Proposes a lease command.
     fn change_lease(&self, command: catalog::Command) -> Answer<'_, Lease>;
-    /// Carries out a command for an instance.
+    /// Proposes a command to the instance's partition.
     fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply>;
     /// An instance, values included.
     fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<Instance>>;
-    /// The start of another instance with the name, version, input and tags of this one, to the byte.
+    /// Builds a start command with exactly this instance's name, version, input and tags.
     fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>>;
     /// The instance once it has finished, or as it is after `timeout`.
     fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<Instance>>;
-    /// A page of instances after a place that an earlier page named.
+    /// Lists instances after a position from an earlier page.
     fn instances(&self, hub: String, filter: Filter, after: Option<String>, limit: usize)
     -> Answer<'_, Page>;
-    /// Who holds a singleton; its name is where an instance of that id is.
+    /// Reads a singleton. Its name selects a partition as an instance ID does.
     fn singleton(&self, hub: String, id: InstanceId) -> Answer<'_, Option<Singleton>>;
-    /// A page of a hub's schedules beyond a place, and where the next begins.
+    /// Returns a page of schedules and the next position.
     fn schedules(
         &self,
         hub: String,
@@ -229,13 +229,13 @@ pub trait Backend: Send + Sync + 'static {
     ) -> Answer<'_, (Vec<Schedule>, Option<String>)>;
     /// A schedule, or `None`.
     fn schedule(&self, hub: String, name: String) -> Answer<'_, Option<Schedule>>;
-    /// Creates or changes a schedule, whose first tick is found here.
+    /// Creates or updates a schedule and computes its first tick.
     fn put_schedule(&self, hub: String, command: PutSchedule) -> Answer<'_, ()>;
-    /// Does something to a schedule.
+    /// Pauses, resumes, triggers or deletes a schedule.
     fn change_schedule(&self, hub: String, command: ChangeSchedule) -> Answer<'_, ()>;
     /// An entity with its state.
     fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>>;
-    /// A page of entities after a place that an earlier page named.
+    /// Lists entities after a position from an earlier page.
     fn entities(
         &self,
         hub: String,
@@ -243,16 +243,16 @@ pub trait Backend: Send + Sync + 'static {
         after: Option<String>,
         limit: usize,
     ) -> Answer<'_, EntityPage>;
-    /// A page of a hub's lifecycle events beyond a place, and the place behind it.
+    /// Returns a page of lifecycle events and the position after it.
     fn events(
         &self,
         hub: String,
         after: Option<String>,
         limit: usize,
     ) -> Answer<'_, (Vec<serde_json::Value>, String)>;
-    /// Who is told about a hub's lifecycle events.
+    /// The progress of each subscription, summed over all partitions.
     fn subscriptions(&self, hub: String) -> Answer<'_, Vec<SubscriptionStatus>>;
-    /// A page of events that could not be delivered, and where the next begins.
+    /// Returns a page of dead letters and the next position.
     fn letters(
         &self,
         hub: String,
@@ -260,11 +260,11 @@ pub trait Backend: Send + Sync + 'static {
         after: Option<String>,
         limit: usize,
     ) -> Answer<'_, (Vec<DeadLetter>, Option<String>)>;
-    /// Sends events again; whether there was any to send.
+    /// Schedules dead letters for delivery. Returns whether any was newly scheduled.
     fn resend(&self, hub: String, resend: Resend) -> Answer<'_, bool>;
-    /// Where a request waits that asks many things. Lists of instances and entities do so by themselves.
+    /// The limiter for requests that fan out. Instance and entity lists already use it.
     fn bulk(&self, hub: String) -> Answer<'_, Bulk>;
-    /// A page of an instance's history after a place that an earlier page named in its `next`.
+    /// Reads history after the `next` position of an earlier page.
     fn history(
         &self,
         hub: String,

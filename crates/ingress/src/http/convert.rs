@@ -1,7 +1,6 @@
-//! The engine's views in the API's shapes.
+//! Converts hubs, instances and history events to API types.
 //!
-//! Not here: asking for them (`node`), and what the shapes mean (`model`). Kinds of events keep the
-//! names of the wire, since these are what SDKs and their documentation say.
+//! Event types keep their protocol names, which the SDKs also use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +26,6 @@ use server::observe::rfc3339;
 use super::leases::ownership;
 use super::waiting::waiting_for;
 
-/// The API's word for a status of the engine.
 pub(super) fn status(name: StatusName) -> Status {
     match name {
         StatusName::Pending => Status::Pending,
@@ -39,7 +37,6 @@ pub(super) fn status(name: StatusName) -> Status {
     }
 }
 
-/// The engine's status for a word of the API.
 pub(super) fn status_name(status: Status) -> StatusName {
     match status {
         Status::Pending => StatusName::Pending,
@@ -79,7 +76,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
     }
 }
 
-/// Who works on a hub, who stands by, and who was sent away lately.
+/// The active, standby and recently rejected workers of a hub.
 pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubWorkers> {
     let owner = Whose::from(lease.party());
     let is_everybodys = lease.is_every_sites();
@@ -102,7 +99,6 @@ pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubW
     connected.chain(refused).collect()
 }
 
-/// Who owns a hub.
 pub(super) fn owner(lease: &Lease) -> HubOwner {
     HubOwner {
         site: lease.owner.clone(),
@@ -115,7 +111,7 @@ pub(super) fn owner(lease: &Lease) -> HubOwner {
     }
 }
 
-/// An instance; `standings`: its work that is on the board.
+/// Converts an instance. `standings` is the dispatch status of its work items.
 pub(super) fn instance(view: InstanceView, partitions: u32, standings: &[ItemStatus]) -> Instance {
     let waiting_for = waiting_for(&view, standings);
     let partition = view.instance.partition(partitions).0;
@@ -165,7 +161,7 @@ pub(super) fn failure(details: FailureDetails) -> Failure {
     failure.expect("a chain begins with the failure itself")
 }
 
-/// A value as JSON. What a decoder has let in is not deep.
+/// Converts a value to JSON. The decoder has already limited its depth.
 fn plain(value: Value) -> serde_json::Value {
     match value.kind {
         None | Some(ValueKind::Null(_)) => serde_json::Value::Null,
@@ -179,15 +175,15 @@ fn plain(value: Value) -> serde_json::Value {
     }
 }
 
-/// The wire has doubles only; whole ones are shown as people would write them.
-#[expect(clippy::cast_possible_truncation, reason = "looked at on the line itself")]
+/// The protocol has only doubles. Whole values are printed as integers.
+#[expect(clippy::cast_possible_truncation, reason = "the range is checked first")]
 fn number(value: f64) -> serde_json::Value {
     /// Up to here doubles have every whole number.
     const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= WHOLE_MAX { (value as i64).into() } else { value.into() }
 }
 
-/// An event as it is stored. One that came too late for the turn that failed is not shown as if that had read it.
+/// Converts a stored event. An external event that arrived too late for a failed turn becomes `EventUnread`.
 pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEvent) -> HistoryEvent {
     let shown = event(number, prost::Message::decode(stored.event.clone()).unwrap_or_default());
     let is_unread = !stored.visible && shown.kind == "EventRaised";
@@ -197,7 +193,7 @@ pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEv
 /// An event of a history; `number` is its place, from 1.
 pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
     let task = (event.event_id >= 0).then_some(event.event_id);
-    // Ids that code makes follow from the nanoseconds of its turn, and entities answer by these ids.
+    // Orchestrators derive IDs from the turn's nanoseconds, and entity responses refer to those IDs.
     let is_turn = matches!(event.kind, Some(EventKind::OrchestratorStarted(_)));
     let text =
         |at: Timestamp| if is_turn { rfc3339::format_exact(at.seconds(), at.nanos()) } else { time(at) };
@@ -227,7 +223,7 @@ fn named(site: String) -> Option<String> {
     Some(site).filter(|site| !site.is_empty())
 }
 
-/// With all that code can ask about itself, so that it can be run over the history.
+/// Includes everything an orchestrator can read about itself, so that the history can be replayed.
 fn started(blank: HistoryEvent, event: engine::event::ExecutionStarted) -> HistoryEvent {
     let parent = event.parent_instance.and_then(|parent| parent.orchestration_instance);
     HistoryEvent {
@@ -242,7 +238,7 @@ fn started(blank: HistoryEvent, event: engine::event::ExecutionStarted) -> Histo
     }
 }
 
-/// What people are told of each kind.
+/// Selects the fields to expose for each event type.
 fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> HistoryEvent {
     match kind {
         EventKind::ExecutionStarted(it) => started(blank("ExecutionStarted"), it),
@@ -363,7 +359,7 @@ fn unlocked(blank: HistoryEvent, event: engine::event::EntityUnlockSent) -> Hist
 }
 
 /// Stored JSON text as it goes out; text that is no JSON becomes a JSON string.
-pub fn stored_json(text: &str) -> Box<RawValue> {
+pub(super) fn stored_json(text: &str) -> Box<RawValue> {
     let as_string = |text: &str| {
         let quoted = serde_json::Value::from(text).to_string();
         RawValue::from_string(quoted).expect("a quoted string is JSON")

@@ -1,7 +1,7 @@
-//! Cursors of lists: opaque to callers, bound to the list that gave them.
+//! Opaque list cursors.
 //!
-//! A cursor is hex: eight characters that stand for the list and its filter, then the place. A
-//! cursor of another list is refused instead of silently skipping things.
+//! A cursor is hex: eight characters that hash the list and its filter, then the position. A cursor from
+//! another list is rejected, because it would silently skip items.
 
 use engine::id::PartitionId;
 use server::lists::Place;
@@ -9,23 +9,23 @@ use server::observe::codes;
 
 use super::problem::Problem;
 
-/// Makes a cursor for a place in the list that `list` describes.
+/// Encodes a position in the list identified by `list`.
 pub(super) fn write(list: &str, place: &str) -> String {
     tag(list) + &hex::encode(place)
 }
 
-/// The place, if the cursor belongs to the list that `list` describes.
+/// Decodes a position, if the cursor belongs to `list`.
 pub(super) fn read(list: &str, cursor: &str) -> Result<String, Problem> {
     let place = cursor.strip_prefix(tag(list).as_str()).and_then(unhex);
     place.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
-/// A place in a list of all partitions: the partition, and the key after which to go on.
+/// Formats a cross-partition position: the partition and the last key returned.
 pub(super) fn list_text(Place { partition, after }: Place<impl ToString>) -> String {
     format!("{partition} {}", after.map(|key| key.to_string()).unwrap_or_default())
 }
 
-/// What [`list_text`] was given; without a text, the beginning.
+/// The inverse of [`list_text`]. `None` is the start.
 pub(super) fn list_place<Key, E>(
     text: Option<String>,
     key: fn(&str) -> Result<Key, E>,
@@ -38,7 +38,7 @@ pub(super) fn list_place<Key, E>(
     parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 
-/// A place in a history: the engine's, and how many events come before it.
+/// Parses a history position: the engine's offset and the number of preceding events.
 pub(super) fn history_place(place: Option<&str>) -> Result<(u64, u64), Problem> {
     let Some(place) = place else { return Ok((0, 0)) };
     let parsed = place

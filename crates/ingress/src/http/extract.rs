@@ -1,7 +1,6 @@
-//! From an HTTP request to checked values: path, parameters, body, headers.
+//! Extracts and validates paths, queries, bodies and headers.
 //!
-//! Everything a request can get wrong in form is refused here, as a problem with its code. What
-//! comes out of this file needs no further checks.
+//! Malformed input is rejected here, so handlers need no further syntax checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::request_id;
 /// How long a request's body may take to arrive.
 const BODY_WAIT: Duration = Duration::from_secs(30);
 
-/// `{hub}` of a path: at most what a hub's name can have, nothing else checked.
+/// `{hub}` of a path, not validated.
 #[derive(Debug)]
 pub(super) struct HubPath(pub(super) String);
 
@@ -79,7 +78,9 @@ impl<S: Send + Sync> FromRequestParts<S> for NumberPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let number = path_values(parts, state).await?.remove("number").unwrap_or_default().parse();
-        number.map(Self).map_err(|_| Problem::new(&codes::PARAMETER_INVALID, "number is not a number"))
+        number.map(Self).map_err(|_| {
+            Problem::new(&codes::PARAMETER_INVALID, "the number in the path must be a non-negative integer")
+        })
     }
 }
 
@@ -125,7 +126,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     }
 }
 
-/// A JSON body that may be left out, together with its type.
+/// An optional JSON body. An empty body needs no content type.
 #[derive(Debug)]
 pub(super) struct OptionalJson<T>(pub(super) T);
 
@@ -142,11 +143,11 @@ impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJ
     }
 }
 
-/// A body within its bounds of size and time, of a caller who is still let in when it has come.
+/// Reads a body within its size and time limits, then checks that the caller's credential is still valid.
 pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> Result<Bytes, Problem> {
-    // Nothing is unpacked, so a small body cannot become a large one.
+    // Bodies are never decompressed, so a small one cannot expand.
     if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
-        return Err(Problem::new(&codes::CONTENT_TYPE, "the body is compressed; send it as it is"));
+        return Err(Problem::new(&codes::CONTENT_TYPE, "compressed bodies are not supported"));
     }
     let proof = request
         .extensions()
@@ -166,14 +167,14 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
     })
 }
 
-/// Whether a body is said to be JSON.
+/// Whether the content type is JSON.
 pub(super) fn is_json(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let essence = kind.split(';').next().unwrap_or("").trim().to_ascii_lowercase();
     essence == "application/json" || (essence.starts_with("application/") && essence.ends_with("+json"))
 }
 
-/// A body of any JSON that may be left out, as it was sent.
+/// An optional body of arbitrary JSON, kept verbatim.
 #[derive(Debug)]
 pub(super) struct AnyJson(pub(super) Option<Box<RawValue>>);
 
@@ -203,13 +204,13 @@ impl Sent {
 }
 
 fn not_json() -> Problem {
-    Problem::new(&codes::CONTENT_TYPE, "the body is not sent as application/json")
+    Problem::new(&codes::CONTENT_TYPE, "Content-Type must be application/json")
 }
 
-/// An object: a list of its values in order, which serde would take for one, is none.
+/// Decodes an object. Rejects an array, which serde would accept as positional fields.
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     if bytes.trim_ascii_start().first() == Some(&b'[') {
-        return Err(Problem::new(&codes::BODY_INVALID, "the body is a list, not an object"));
+        return Err(Problem::new(&codes::BODY_INVALID, "the body must be a JSON object, not an array"));
     }
     read_json(bytes)
 }
@@ -224,19 +225,18 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = value.to_str().unwrap_or("").trim();
     let printable = key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if key.is_empty() || key.len() > 128 || !printable {
-        let detail = "Idempotency-Key is not 1 to 128 printable ASCII characters";
+        let detail = "Idempotency-Key must be 1 to 128 printable ASCII characters";
         return Err(Problem::new(&codes::IDEMPOTENCY_KEY_INVALID, detail));
     }
     Ok(Some(key.to_owned()))
 }
 
-/// What an `Idempotency-Key` says: this request and its repeats are one. The same key with another
-/// method, path or query is another request.
+/// The idempotency key of a request. It is scoped to the method, path and query.
 #[derive(Debug)]
 pub(super) struct IdempotencyKey {
     /// The key as it was sent.
     pub(super) key: Option<String>,
-    /// The id under which repeats are recognised.
+    /// The ID that partitions use to deduplicate retries.
     pub(super) request: Option<RequestId>,
 }
 
@@ -252,12 +252,11 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     }
 }
 
-/// An instance's id.
 pub(super) fn parse_id(text: &str) -> Result<InstanceId, Problem> {
     InstanceId::parse(text).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
 }
 
-/// The id of an instance that is to be. Ids of the form `@name@key` belong to entities.
+/// Parses the ID of a new instance. The form `@name@key` is reserved for entities.
 pub(super) fn parse_new_id(text: &str) -> Result<InstanceId, Problem> {
     if EntityId::is_meant(text) {
         let told = format!("{text:?} is an entity's id, not an orchestration's");
@@ -270,7 +269,7 @@ pub(super) fn parse_new_id(text: &str) -> Result<InstanceId, Problem> {
 pub(super) fn parse_name(field: &str, text: &str) -> Result<String, Problem> {
     if text.is_empty() || text.len() > limits::NAME_BYTES_MAX || text.chars().any(char::is_control) {
         let detail =
-            format!("{field} is not 1 to {} bytes without control characters", limits::NAME_BYTES_MAX);
+            format!("{field} must be 1 to {} bytes without control characters", limits::NAME_BYTES_MAX);
         return Err(Problem::new(&codes::NAME_INVALID, detail));
     }
     if has_mark(text) {
@@ -279,13 +278,12 @@ pub(super) fn parse_name(field: &str, text: &str) -> Result<String, Problem> {
     Ok(text.to_owned())
 }
 
-/// A value of an orchestration: the JSON text as it was sent.
+/// Checks a payload's size and returns its JSON text verbatim.
 pub(super) fn parse_value(field: &str, value: Option<Box<RawValue>>) -> Result<Option<String>, Problem> {
     let Some(value) = value else { return Ok(None) };
     let text = value.get();
     if text.len() > limits::VALUE_BYTES_MAX {
-        let detail =
-            format!("{field} has {} bytes; at most {} are kept", text.len(), limits::VALUE_BYTES_MAX);
+        let detail = format!("{field} has {} bytes; the limit is {}", text.len(), limits::VALUE_BYTES_MAX);
         return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail));
     }
     Ok(Some(text.to_owned()))
@@ -304,24 +302,25 @@ pub(super) fn parse_tags(tags: BTreeMap<String, String>) -> Result<BTreeMap<Stri
         let shown: String = key.chars().take(32).collect();
         return Err(Problem::new(
             &codes::TAGS_INVALID,
-            format!("tag {shown:?} is empty, too long, or holds U+10FFFF"),
+            format!("tag {shown:?} is empty, too long, or contains U+10FFFF"),
         ));
     }
     Ok(tags)
 }
 
-/// Instances or events on a page where the caller does not say.
+/// Default page size.
 const PAGE: usize = 100;
 
-/// Instances or events on a page at most.
+/// Maximum page size.
 const PAGE_MAX: usize = 1_000;
 
-/// How many are wanted on a page.
+/// Validates the requested page size.
 pub(in crate::http) fn page_size(limit: Option<usize>) -> Result<usize, Problem> {
     match limit.unwrap_or(PAGE) {
         limit if (1..=PAGE_MAX).contains(&limit) => Ok(limit),
-        limit => {
-            Err(Problem::new(&codes::PARAMETER_INVALID, format!("limit: {limit} is not 1 to {PAGE_MAX}")))
-        }
+        limit => Err(Problem::new(
+            &codes::PARAMETER_INVALID,
+            format!("limit must be 1 to {PAGE_MAX}, not {limit}"),
+        )),
     }
 }

@@ -1,10 +1,8 @@
-//! What stands before every route: who may address this node from a browser, headers on every
-//! answer, counting.
+//! Middleware for browser protection, response headers and request metrics.
 //!
-//! A web page somewhere must not be able to talk to a node on the reader's machine. Three things
-//! together see to that: the `Host` must be an address or a known name (so a name of the page's own
-//! that resolves to this machine is refused), an `Origin` must be this node itself, and no answer
-//! carries a header that allows another origin to read it.
+//! A web page must not reach a node on the user's machine. Three rules prevent it: `Host` must be an IP
+//! address or a known name (against DNS rebinding), `Origin` must be this node, and no response carries CORS
+//! headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -38,9 +36,9 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let begun = app.backend.monotonic();
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
-    // A name that the certificate does not have is refused by the browser itself.
+    // With TLS, the browser itself rejects a name that is not in the certificate.
     let hosts = app.authenticator.is_none().then_some(app.http.hosts_allowed.as_slice());
-    // Balancers ask these under any name or none, and they tell a web page nothing.
+    // Load balancers probe these with any host or none, and they reveal nothing.
     let checked = if ["/healthz", "/readyz"].contains(&route.as_str()) {
         Ok(())
     } else {
@@ -59,7 +57,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     if !app.backend.serves() {
-        // A balancer chooses only for new connections.
+        // A load balancer picks another node only for a new connection.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     let time = app.backend.monotonic().saturating_sub(begun);
@@ -67,7 +65,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     response
 }
 
-/// Refuses a query or a body that would be passed over: `dry_run` in the wrong one must not be carried out for real.
+/// Rejects a query or body that the handler would ignore, so a misplaced `dry_run` never runs for real.
 pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Result<Response, Problem> {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
     let unused_input = openapi::unused_input(method_label(request.method()), route);
@@ -82,7 +80,7 @@ pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Res
     Ok(next.run(request).await)
 }
 
-/// Refuses a body, but for what clients send that have to send something.
+/// Rejects any body except the placeholders that some clients always send.
 pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> {
     match extract::read(request, &()).await?.trim_ascii() {
         b"" | b"{}" | b"null" => Ok(()),
@@ -90,7 +88,8 @@ pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> 
     }
 }
 
-/// Has the large answer of a read wait for room. Not `/metrics`, which is needed most when there is none.
+/// Makes large read responses wait for memory budget. `/metrics` is exempt, since it matters most under
+/// pressure.
 pub(super) async fn response_budget(request: Request, next: Next) -> Result<Response, Problem> {
     let waits = request.method() == http::Method::GET && request.uri().path() != "/metrics";
     let Some(unread) = request.extensions().get::<Arc<Unread>>().filter(|_| waits).cloned() else {
@@ -100,7 +99,7 @@ pub(super) async fn response_budget(request: Request, next: Next) -> Result<Resp
     let read = || async {
         let (head, body) =
             next.clone().run(Request::from_parts(asked.clone(), Body::empty())).await.into_parts();
-        // It lies in one piece already.
+        // The body is already fully buffered.
         to_bytes(body, usize::MAX).await.map(|body| (body, head))
     };
     let (body, head) =
@@ -108,7 +107,7 @@ pub(super) async fn response_budget(request: Request, next: Next) -> Result<Resp
     Ok(Response::from_parts(head, body.into()))
 }
 
-/// Methods are callers' text: others share one label, or labels would be unbounded.
+/// Maps unknown methods to one label, to bound metric cardinality.
 fn method_label(method: &http::Method) -> &'static str {
     match method.as_str() {
         "GET" => "GET",
@@ -120,10 +119,13 @@ fn method_label(method: &http::Method) -> &'static str {
     }
 }
 
-/// `hosts_allowed`: where not every name will do.
+/// Checks `Host` and `Origin`. With `hosts_allowed` of `None`, any host name is accepted.
 fn check(headers: &HeaderMap, hosts_allowed: Option<&[String]>) -> Result<(), Problem> {
     if headers.contains_key(PROBE_HEADER) {
-        return Err(Problem::new(&codes::DENIED, "a node asks nothing of a node for somebody else"));
+        return Err(Problem::new(
+            &codes::DENIED,
+            "requests sent by a node's webhooks or probes are not accepted",
+        ));
     }
     let mut hosts = headers.get_all(header::HOST).iter();
     let (Some(Ok(host)), None) = (hosts.next().map(HeaderValue::to_str), hosts.next()) else {
@@ -131,7 +133,10 @@ fn check(headers: &HeaderMap, hosts_allowed: Option<&[String]>) -> Result<(), Pr
     };
     if hosts_allowed.is_some_and(|names| !allowed(host, names)) {
         let shown: String = host.chars().take(64).collect();
-        return Err(Problem::new(&codes::HOST_NOT_ALLOWED, format!("{shown:?} is not a name of this node")));
+        return Err(Problem::new(
+            &codes::HOST_NOT_ALLOWED,
+            format!("{shown:?} is not an allowed host name of this node"),
+        ));
     }
     let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
     let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, rest)| rest);

@@ -1,6 +1,4 @@
-//! Pages of a hub's instances as the API shows them.
-//!
-//! Not here: how a page is bounded (`server::lists`), and how a place is read from a cursor (`cursor`).
+//! Lists instances across the partitions of a hub.
 
 use engine::id::InstanceId;
 use engine::partition::view::{InstanceView, Waiting};

@@ -1,11 +1,8 @@
-//! HTTP: the API under `/api/v1`, that of Durable Functions, `/metrics`, `/healthz` and `/readyz`.
+//! The HTTP server: `/api/v1`, the Durable Functions API, `/metrics`, `/healthz` and `/readyz`.
 //!
-//! A request passes `guard` (hosts, headers, counting), is parsed in `extract`, handled in `routes`
-//! and answered with a shape of `model` or a `problem`. `functions` serves the paths of Durable
-//! Functions. `backend` is what is needed of a node, `openapi` describes our own API.
-//!
-//! Not here: deciding anything. A handler turns a request into a command or a query, and an answer
-//! into JSON.
+//! A request passes `guard` and `permits`, is parsed in `extract`, and reaches a handler, which returns a
+//! type of the `api` crate or a `Problem`. Handlers translate; `server::admin` makes the decisions. Each
+//! handler module declares its routes once (see `route_table`).
 
 mod access;
 mod backend;
@@ -66,19 +63,18 @@ pub use openapi::document;
 pub use problem::Problem;
 pub use serve::serve;
 
-/// What every handler has.
+/// State shared by all handlers.
 #[derive(Clone)]
 struct App {
     backend: Arc<dyn Backend>,
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
-    /// Where callers must prove who they are.
+    /// Set on listeners that require authentication.
     authenticator: Option<Arc<Authenticator>>,
 }
 
 tokio::task_local! {
-    /// Who makes the request that this task is about, where callers must prove it. Not an argument: a
-    /// handler that could forget it would let everybody in, and one that has none lets nobody in.
+    /// The authenticated caller. It is task-local so that authorization fails closed if it is missing.
     static CALLER: Principal;
 }
 
@@ -88,12 +84,12 @@ impl App {
         self.backend.node()
     }
 
-    /// Asks whether the caller may; every handler but those about health and documentation does.
+    /// Authorizes the caller. Every handler except probes and documentation must call this.
     fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
         Ok(authorize(&self.caller()?, action, resource)?)
     }
 
-    /// Who makes this request.
+    /// The caller of the current request.
     fn caller(&self) -> Result<Principal, Problem> {
         if self.authenticator.is_none() {
             return Ok(Principal::Local);
@@ -102,7 +98,7 @@ impl App {
         CALLER.try_with(Principal::clone).map_err(nobody)
     }
 
-    /// Waits for an instance's end, and no longer than the caller's credential lasts.
+    /// Waits for an instance to finish. Ends early if the caller's credential expires or is revoked.
     async fn wait(
         &self,
         hub: String,
@@ -122,13 +118,13 @@ impl App {
         }
     }
 
-    /// Writes down what the caller is about to do, or what came of it.
+    /// Records an audit event under the caller's name.
     async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
         let noting = catalog::Command::RecordAuditEvent(deed(verb, on, &detail));
         match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
-            _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not take it")),
+            _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not confirm the event")),
         }
     }
 }
@@ -139,7 +135,7 @@ impl fmt::Debug for App {
     }
 }
 
-/// Everything that is served over HTTP.
+/// Builds the router of one listener.
 pub fn router(
     backend: Arc<dyn Backend>,
     metrics: Arc<Metrics>,
@@ -154,9 +150,9 @@ pub fn router(
     let routed = Router::new()
         .merge(routes::TABLE.router.clone())
         .merge(functions::TABLE.router.clone())
-        .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "nothing is at this path") })
+        .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "no route matches this path") })
         .method_not_allowed_fallback(|| async {
-            Problem::new(&codes::METHOD_NOT_ALLOWED, "the resource at this path has no such method")
+            Problem::new(&codes::METHOD_NOT_ALLOWED, "this path does not support the method")
         })
         .layer(DefaultBodyLimit::max(settings.body_bytes_max))
         .layer(from_fn_with_state(app.clone(), queued::middleware))
@@ -164,7 +160,7 @@ pub fn router(
         .layer(from_fn(guard::reject_unused_input))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app);
-    // A router's own layers come after it has chosen a route.
+    // Layers run after routing, so rewriting the path needs an outer router.
     Router::new()
         .fallback_service(routed)
         .layer(axum::middleware::map_request(functions::spelling::as_routed))

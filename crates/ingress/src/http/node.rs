@@ -1,7 +1,7 @@
-//! The real node behind the API.
+//! The backend of a real node.
 //!
-//! Before the node is up every call but health answers "not ready"; while it drains, waits end early
-//! so that no caller holds the stop up.
+//! Until the node has started, every call except liveness fails as not ready. During shutdown, waits end
+//! early so that no caller delays it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -44,9 +44,9 @@ use super::server_errors::{from_hub, unavailable};
 use super::status::{SOON, soon};
 use super::{convert, cursor, feed, leases, schedules};
 
-/// How long the catalog may take to say what nodes and partitions there are, until what is known is shown.
+/// Timeout for reading the layout before falling back to the cache.
 const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
-/// Longer than an election; a hub that is not counted by then is shown without.
+/// Longer than an election. After it, a hub is returned without counts.
 const COUNTS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Where a server listens.
@@ -56,11 +56,11 @@ pub struct Addresses {
     pub grpc: Vec<SocketAddr>,
     /// For this API.
     pub http: Vec<SocketAddr>,
-    /// Those of both that ask for TLS and a proof.
+    /// The addresses that require TLS and authentication.
     pub guarded: Vec<SocketAddr>,
 }
 
-/// See the file's header.
+/// Implements [`Backend`] for a node that may still be starting.
 #[derive(Debug)]
 pub struct NodeApi {
     pub(super) node: OnceLock<Arc<Node>>,
@@ -87,18 +87,18 @@ impl NodeApi {
         &self.access
     }
 
-    /// The node is up.
+    /// Attaches the node once it has started.
     pub fn serve_node(&self, node: Arc<Node>) {
         let is_first = self.node.set(node).is_ok();
         assert!(is_first, "a server has one node");
     }
 
-    /// The node is about to stop: waits end, nothing new is taken.
+    /// Begins shutdown: ends waits and rejects new requests.
     pub fn drain(&self) {
         self.draining.send_replace(true);
     }
 
-    /// A hub that exists: looking at a mistyped name must not create one.
+    /// Opens an existing hub. Reading a mistyped name must not create one.
     async fn hub(&self, name: &str) -> Result<Arc<Hub>, Problem> {
         self.node()?.known_hub(name).await.map_err(|error| from_hub(&error))
     }
@@ -111,7 +111,7 @@ impl NodeApi {
         Ok(self.with_counts(&view, &node.leases().await.map_err(unavailable)?).await)
     }
 
-    /// Counts of a hub that cannot be asked are left out: a list must not fail because of one.
+    /// Omits the counts of an unavailable hub, so that one hub cannot fail a list.
     pub(super) async fn with_counts(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
         let open = match view.deleted {
             Some(_) => None,
@@ -129,7 +129,7 @@ impl NodeApi {
         api::Hub { owner, workers, ..shown }
     }
 
-    /// What the node's settings say of a new hub where nobody else does.
+    /// Fills in a new hub's defaults from the node's settings.
     fn with_defaults(&self, new: &NewHub) -> ((u32, Mode), ReplicasWanted) {
         let settings = &self.config.hubs;
         let partitions = new.partitions.unwrap_or(settings.partitions);
@@ -157,7 +157,7 @@ impl NodeApi {
         timeout: Duration,
     ) -> Result<Option<InstanceView>, Problem> {
         let node = self.node()?;
-        // Registered before the first look: an end in between is not missed.
+        // Register before the first read, so a completion in between is not missed.
         let watch = hub.watch(id, Until::Ended);
         let mut draining = self.draining.subscribe();
         let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
@@ -243,7 +243,7 @@ impl Backend for NodeApi {
         Box::pin(async move {
             let node = self.node()?;
             let known = Arc::clone(&node.known().borrow());
-            // A node without others has its catalog at hand.
+            // A single node can always read its catalog.
             let hubs = if node.is_one_of_several() {
                 known.hubs.clone()
             } else {
@@ -318,7 +318,7 @@ impl Backend for NodeApi {
             if layout.nodes.is_empty() {
                 return Err(unavailable(Unavailable::NotLeading));
             }
-            // Silence is told from now on back.
+            // Unresponsive times are computed relative to now.
             let heard_at = std::mem::replace(&mut layout.heard_at, self.platform.clock.wall());
             Ok((layout, Some(heard_at)))
         })

@@ -1,7 +1,6 @@
-//! The API's description, OpenAPI 3.1, and a page made from it.
+//! The OpenAPI 3.1 document of the admin API, and an HTML summary of it.
 //!
-//! Operations are described at their handlers; what all of them share is added here. A test checks
-//! that description and router agree, path by path and method by method.
+//! Handlers describe their operations. This module adds what they share.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,7 +21,7 @@ use super::routes;
     info(
         title = "Outlast",
         version = "1",
-        description = "Task hubs and orchestration instances of an Outlast node. Errors are RFC 9457 problems with a stable code.",
+        description = "The admin API of Outlast: task hubs, instances and the cluster. Errors are RFC 9457 problems with a stable code.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     components(schemas(ProblemBody))
@@ -33,14 +32,14 @@ fn build() -> utoipa::openapi::OpenApi {
     routes::TABLE.describe(Api::openapi(), &[&Errors, &Bounds, &ForGenerators])
 }
 
-/// Every operation may answer with a problem.
+/// Adds the problem response to every operation.
 pub(super) struct Errors;
 
 impl Modify for Errors {
     fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
         let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build();
         let problem = ResponseBuilder::new()
-            .description("A problem")
+            .description("An error")
             .content("application/problem+json", content)
             .build();
         for item in openapi.paths.paths.values_mut() {
@@ -51,8 +50,8 @@ impl Modify for Errors {
                     if let RefOr::T(response) = response
                         && response.description.is_empty()
                     {
-                        // The format asks for a description, the shape says it all.
-                        response.description = "Done".to_owned();
+                        // OpenAPI requires a description.
+                        response.description = "Success".to_owned();
                     }
                 }
                 operation.responses.responses.insert("default".to_owned(), RefOr::T(problem.clone()));
@@ -61,7 +60,7 @@ impl Modify for Errors {
     }
 }
 
-/// What generators of clients need: where to call, and how to prove who calls.
+/// Adds the server URL and security scheme that client generators need.
 pub(super) struct ForGenerators;
 
 impl Modify for ForGenerators {
@@ -69,13 +68,13 @@ impl Modify for ForGenerators {
         openapi.servers = Some(vec![Server::new("/")]);
         let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
         openapi.components.get_or_insert_default().add_security_scheme("token", bearer);
-        // An open address asks for none.
+        // Unauthenticated listeners need no token.
         openapi.security =
             Some(vec![SecurityRequirement::new("token", [""; 0]), SecurityRequirement::default()]);
     }
 }
 
-/// What names in paths and queries may be, and that an absent parameter is left out, not null.
+/// Adds length and pattern limits to parameters and makes them non-nullable.
 pub(super) struct Bounds;
 
 /// No control characters.
@@ -109,7 +108,7 @@ impl Modify for Bounds {
     }
 }
 
-/// Those of all its operations.
+/// The parameters of all operations at a path.
 pub(super) fn parameters_of(path: &mut PathItem) -> impl Iterator<Item = &mut Parameter> {
     let operations = [&mut path.get, &mut path.post, &mut path.put, &mut path.delete];
     let parameters = operations.into_iter().flatten().filter_map(|it| it.parameters.as_mut()).flatten();
@@ -129,7 +128,7 @@ fn never_null(schema: &mut Object) {
 fn bound(path: &str, name: &str, schema: &mut Object) {
     let (shortest, longest, pattern) = match name {
         "hub" | "taskHub" => (1, 64, "^[A-Za-z][A-Za-z0-9_-]*$"),
-        // In the query of Durable Functions what is empty is absent.
+        // Durable Functions treats an empty value as absent.
         "version" | "op" => (0, 1_024, "^[^\\x00-\\x1f\\x7f-\\x9f]*$"),
         "id" if path.contains("/entities/") => {
             (3, 100, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
@@ -140,7 +139,7 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         "name" if path.contains("/schedules/") || path.contains("/credentials/") => {
             (1, 64, "^[A-Za-z0-9._-]+$")
         }
-        // Together with `@` before each they are an id.
+        // With two `@` they must fit in an ID.
         "name" | "key" if path.ends_with("/entities/{name}/{key}") => {
             (1, 97, "^[^@\\x00-\\x1f\\x7f-\\x9f]+$")
         }
@@ -149,7 +148,7 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         "createdTimeFrom" if schema.format.is_none() => (0, 64, DATE),
         "name" | "event" => (1, 1_024, PRINTABLE),
         "top" => {
-            // Any number is taken; a page is never longer than the longest.
+            // Any number is accepted and then capped.
             schema.format = None;
             return;
         }
@@ -162,14 +161,14 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
 static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
 
-/// The description as JSON.
+/// The OpenAPI document as JSON.
 pub fn document() -> &'static str {
     &DOCUMENT
 }
 
-/// What an operation that changes something would pass over.
+/// The parts of a request that a mutating operation does not read.
 #[derive(Debug, Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "either may be, and both")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(super) struct UnusedInput {
     pub(super) query: bool,
     pub(super) body: bool,
@@ -193,7 +192,7 @@ static UNUSED_INPUT: LazyLock<BTreeMap<(&str, String), UnusedInput>> = LazyLock:
     found
 });
 
-/// Nothing, of a read and of what is not described here.
+/// Both flags are false for reads and for routes outside the admin API.
 pub(super) fn unused_input(method: &'static str, route: &str) -> UnusedInput {
     let found = (method != "GET").then(|| UNUSED_INPUT.get(&(method, route.to_owned())));
     found.flatten().copied().unwrap_or_default()

@@ -1,7 +1,7 @@
-//! What each route needs of a caller who must prove who he is, before anything of his request is read.
+//! Authenticates and authorizes a request before its body is read.
 //!
-//! A route that is not here lets nobody in, and a test fails. The handlers ask again (`App::allow`), about
-//! exactly what they touch. Not here: what a role may do (`server::auth`).
+//! Each route declares a [`Need`]; a route without one is denied. Handlers check again with `App::allow` for
+//! the exact resource. `server::auth` maps roles to actions.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,18 +16,18 @@ use super::problem::Problem;
 use super::{functions, routes};
 use crate::auth::ClientConnection;
 
-/// What a route needs.
+/// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// It says no more than the documentation, or whether the node is there.
+    /// None: the route serves documentation or a probe.
     Nothing,
-    /// This, on what belongs to no task hub.
+    /// The action, cluster-wide.
     Node(Action),
-    /// This, on the task hub that the request names.
+    /// The action on the task hub named in the request.
     Hub(Action),
-    /// One of these on it: the handler knows which.
+    /// Either action on that hub. The handler checks which one applies.
     HubOr(Action, Action),
-    /// This, on a task hub that something else than the path names, at which the handler looks.
+    /// The action on at least one hub. The handler determines which.
     Somewhere(Action),
 }
 
@@ -37,15 +37,15 @@ pub(crate) static PERMITS: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| 
     all.map(|(method, path, need)| (*method, path.as_str(), *need)).collect()
 });
 
-/// Who makes a request, if its route asks, and the request.
+/// Checks the route's permission. Returns the caller, unless the route is public.
 pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Request), Problem> {
     let Some(path) = request.extensions().get::<MatchedPath>().cloned() else {
-        // There is nothing at this path, which everybody may know.
+        // A 404 needs no authentication.
         return Ok((None, request));
     };
     let method = if request.method() == http::Method::HEAD { "GET" } else { request.method().as_str() };
     let need = PERMITS.iter().find(|permit| (permit.0, permit.1) == (method, path.as_str()));
-    let need = need.ok_or_else(|| Problem::new(&codes::DENIED, "nobody may do this here"))?.2;
+    let need = need.ok_or_else(|| Problem::new(&codes::DENIED, "no role allows this method on this path"))?.2;
     if need == Nothing {
         return Ok((None, request));
     }

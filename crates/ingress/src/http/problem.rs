@@ -1,8 +1,6 @@
-//! Every error of the HTTP API as RFC 9457 `application/problem+json`.
+//! HTTP errors as RFC 9457 `application/problem+json`.
 //!
-//! A problem is a code of the register with the values of this case: status, title and the next
-//! step follow from the code, so that the same thing is said in the log, on the command line and
-//! here.
+//! The error code determines status, title and next step, so the log, the CLI and the API agree.
 
 use api::ProblemBody;
 use axum::Json;
@@ -13,38 +11,41 @@ use server::auth::Denied;
 use server::observe::codes::{self, Code};
 use server::partition::messages::Unavailable;
 
-/// An error answer.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     code: &'static Code,
     detail: String,
-    /// Where an API of others answers this code with a status of its own.
+    /// Overrides the code's status, for compatibility with another API.
     status: Option<StatusCode>,
 }
 
 impl Problem {
-    /// A problem of a code; `detail` says what this case is, values included.
+    /// `detail` describes this occurrence, including the relevant values.
     pub fn new(code: &'static Code, detail: impl Into<String>) -> Self {
         Self { code, detail: detail.into(), status: None }
     }
 
-    /// The same problem with a status that the code does not have elsewhere.
+    /// Overrides the HTTP status.
     pub(super) fn answered_with(self, status: StatusCode) -> Self {
         Self { status: Some(status), ..self }
     }
 
-    /// The same problem where it is met after something was changed: "nothing was changed" would be wrong.
+    /// Turns "unavailable" into "outcome unknown", for an error that follows a successful change.
     pub(super) fn after_change(self) -> Self {
         if self.status() != StatusCode::SERVICE_UNAVAILABLE {
             return self;
         }
         Self::new(
             &codes::OUTCOME_UNKNOWN,
-            format!("it was done, in whole or in part, and then: {}", Unavailable::cause_in(&self.detail)),
+            format!(
+                "the operation was fully or partly applied before this error: {}",
+                Unavailable::cause_in(&self.detail)
+            ),
         )
     }
 
-    /// The code.
+    /// The stable error code.
     pub fn code(&self) -> &'static Code {
         self.code
     }
@@ -59,7 +60,7 @@ impl Problem {
         self.status.unwrap_or_else(|| status(self.code))
     }
 
-    /// The answer, with the detail once more under a name that callers of another API look for.
+    /// Builds the response with the detail repeated in another field.
     pub(super) fn with_detail_as(&self, member: &str) -> Response {
         let mut body = serde_json::json!(self.body());
         body[member] = self.detail.as_str().into();
@@ -103,7 +104,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Statuses by code. Codes that no HTTP request can meet are a defect if one does.
+/// HTTP status by error code. Unlisted codes give 500.
 const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::HUB_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::HUB_DELETED, StatusCode::GONE),

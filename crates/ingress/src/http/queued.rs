@@ -1,7 +1,4 @@
-//! Writes that are queued where no leader is reached: the header `Outlast-When-Unreachable`, and what waits.
-//!
-//! The header is read around all routes, since what a write is queued for is the same everywhere. Not here: the
-//! queue (`server::node::queued`).
+//! The `Outlast-When-Unreachable` middleware and handlers for queued writes.
 
 use std::sync::Arc;
 
@@ -22,25 +19,25 @@ use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
 use super::{App, functions};
 
-/// The parameters that the header becomes.
+/// Describes the header in OpenAPI.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct WhenUnreachable {
-    /// `queue`: where nobody is reached who leads the partition, the node that is asked keeps this write and sends
-    /// it later. It is answered with status 202 then. An `Idempotency-Key` is known for ten minutes: a write that waits
-    /// longer counts twice if another attempt of it was carried out without this node's queue.
+    /// With `queue`, if the partition leader is unreachable, the node stores the write, returns 202 and sends
+    /// it later. An `Idempotency-Key` is remembered for ten minutes, so a write queued for longer is applied
+    /// twice if another attempt bypassed this node's queue.
     #[param(rename = "Outlast-When-Unreachable", pattern = "^queue$")]
-    #[expect(dead_code, reason = "describes the header; `wish` reads it")]
+    #[expect(dead_code, reason = "describes the header; `middleware` reads it")]
     when_unreachable: Option<String>,
 }
 
-/// Around all routes: queues what the request writes, where the caller wants that.
+/// Middleware that lets the request's write be queued if the header asks for it.
 pub(super) async fn middleware(State(app): State<App>, request: Request, next: Next) -> Response {
     let Some(value) = request.headers().get("outlast-when-unreachable") else {
         return next.run(request).await;
     };
     if value != "queue" {
-        let told = "Outlast-When-Unreachable is `queue` or left out";
+        let told = "Outlast-When-Unreachable must be `queue` or omitted";
         return Problem::new(&codes::PARAMETER_INVALID, told).into_response();
     }
     let queued = match app.backend.queued() {
@@ -54,7 +51,7 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
         Ok((response, None)) => response,
         Ok((response, Some(Receipt { number, instance }))) => {
             let body = WriteQueued { schema: SCHEMA, id: instance, queued: number };
-            // Clients of Durable Functions expect what they are answered always.
+            // Durable Functions clients expect their usual response.
             let mut response =
                 if is_ours { (StatusCode::ACCEPTED, JsonBody(body)).into_response() } else { response };
             response.headers_mut().insert("outlast-queued", HeaderValue::from(number));
@@ -81,8 +78,14 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Writes that this node has queued, and what came of the last: those of task hubs that the caller may read.
-#[utoipa::path(get, path = "/api/v1/queued", tag = "node", operation_id = "listQueued", responses((status = 200, body = QueuedWriteList)))]
+/// Lists this node's pending and recent queued writes.
+///
+/// Only task hubs the caller may read are included.
+#[utoipa::path(
+    get, path = "/api/v1/queued",
+    tag = "node", operation_id = "listQueued",
+    responses((status = 200, body = QueuedWriteList))
+)]
 async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
     let known = app.backend.queued()?.list().into_iter();
     let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
@@ -90,8 +93,15 @@ async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Probl
     Ok(JsonBody(QueuedWriteList { schema: SCHEMA, queued }))
 }
 
-/// Sends a write that was surely not carried out, though its leader was lost before it answered.
-#[utoipa::path(post, path = "/api/v1/queued/{number}/send", tag = "node", operation_id = "sendQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
+/// Resends a queued write whose outcome is unknown.
+///
+/// Check first that it was not applied.
+#[utoipa::path(
+    post, path = "/api/v1/queued/{number}/send",
+    tag = "node", operation_id = "sendQueued",
+    params(("number" = u64, Path)),
+    responses((status = 200, body = QueuedWrite))
+)]
 async fn send(
     State(app): State<App>,
     NumberPath(number): NumberPath,
@@ -99,8 +109,13 @@ async fn send(
     decide(&app, number, ("send-queued", "queued-sent"), Queued::send).await
 }
 
-/// Sends a write no more.
-#[utoipa::path(delete, path = "/api/v1/queued/{number}", tag = "node", operation_id = "dropQueued", params(("number" = u64, Path)), responses((status = 200, body = QueuedWrite)))]
+/// Drops a queued write.
+#[utoipa::path(
+    delete, path = "/api/v1/queued/{number}",
+    tag = "node", operation_id = "dropQueued",
+    params(("number" = u64, Path)),
+    responses((status = 200, body = QueuedWrite))
+)]
 async fn drop_write(
     State(app): State<App>,
     NumberPath(number): NumberPath,
@@ -108,7 +123,7 @@ async fn drop_write(
     decide(&app, number, ("drop-queued", "queued-dropped"), Queued::drop_write).await
 }
 
-/// How long the audit log may take to hear of a decision: writes wait when the catalog may be away too.
+/// Timeout for auditing a decision. When writes are queued, the catalog may be unreachable too.
 const AUDIT_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
 
 async fn decide(
@@ -118,10 +133,11 @@ async fn decide(
     how: fn(&Queued, u64) -> Result<bool, Trouble>,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
     let queued = app.backend.queued()?;
-    let missing = || Problem::new(&codes::QUEUED_NOT_FOUND, format!("no queued write {number} waits here"));
+    let missing =
+        || Problem::new(&codes::QUEUED_NOT_FOUND, format!("this node has no pending queued write {number}"));
     let found = || queued.list().into_iter().find(|known| known.0 == number).ok_or_else(missing);
     let Write { hub_name: hub, verb, instance, .. } = found()?.1;
-    // Who is not shown it is not told whose it is.
+    // Do not reveal the hub to a caller who cannot read it.
     app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
@@ -134,7 +150,7 @@ async fn decide(
                 deed,
                 hub,
                 what,
-                "the audit log may lack this"
+                "could not confirm this event in the audit log"
             );
         }
     };

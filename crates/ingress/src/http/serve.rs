@@ -1,8 +1,7 @@
-//! The HTTP listener: connections within limits of number and time, and an orderly end.
+//! The HTTP listener, with connection limits, timeouts and graceful shutdown.
 //!
-//! A connection that is silent or trickles its head is closed, so that a few of them cannot keep
-//! others out. On stop, no connection is accepted any more, requests in flight are answered, idle
-//! connections are closed.
+//! Idle connections and slow request heads time out, so they cannot exhaust the limit. Shutdown stops
+//! accepting, finishes requests in flight and closes idle connections.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -30,7 +29,7 @@ use tokio::task::JoinSet;
 use crate::auth::ListenerAuth;
 use crate::unread::{ResponseBudget, Unread};
 
-/// Connections at once; more wait in the system's queue.
+/// Concurrent connections. Further ones wait in the accept queue.
 const CONNECTIONS_MAX: usize = 1_024;
 /// How long a request's head may take, and a connection may be idle.
 const HEAD_WAIT: Duration = Duration::from_secs(30);
@@ -38,9 +37,9 @@ const HEAD_WAIT: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Answers up to this length are limited only by the number of connections.
 const SHORT_BYTES_MAX: usize = 256 << 10;
-/// So much of a body that no handler wants is read and thrown away, to keep its connection.
+/// How much of an unread body is discarded to keep the connection open.
 const UNWANTED_BYTES_MAX: usize = 256 << 10;
-/// For so long.
+/// Timeout for discarding it.
 const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
@@ -72,7 +71,7 @@ pub async fn serve(
     while connections.join_next().await.is_some() {}
 }
 
-/// Lets a connection in, if the door asks for something.
+/// Serves a connection, after a TLS handshake if the listener requires one.
 async fn admit(
     (stream, _permit): (TcpStream, OwnedSemaphorePermit),
     unread: Arc<Unread>,
@@ -98,13 +97,13 @@ async fn admit(
     }
 }
 
-/// The router's answer, which may be there before the request's body is. hyper would then close the connection without
-/// a word, under the caller's next request. So the rest is read first, or the answer says that it is the last.
+/// Calls the router. If it responds before the body has arrived, hyper would silently close the connection
+/// under the next request, so this discards the body first or sends `Connection: close`.
 async fn answer(
     router: &TowerToHyperService<Router>,
     request: http::Request<Incoming>,
 ) -> Result<Response, Infallible> {
-    // Reading would ask such a caller for what he has not sent.
+    // Reading would send `100 Continue` and solicit the body.
     let waits_for_leave = request.headers().contains_key(header::EXPECT);
     let (head, body) = request.into_parts();
     let body = SharedBody(Arc::new(Mutex::new(Some(body))));

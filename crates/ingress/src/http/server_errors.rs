@@ -1,6 +1,4 @@
-//! What a node says when it does not do something, as problems.
-//!
-//! Not here: mistakes in a request (`extract`).
+//! Converts server errors to problems.
 
 use server::admin::AdminError;
 use server::node::HubError;
@@ -10,7 +8,6 @@ use server::partition::messages::Unavailable;
 
 use super::problem::Problem;
 
-/// A partition's silence as a problem.
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
 pub(super) fn unavailable(error: Unavailable) -> Problem {
     let code = match &error {
@@ -26,7 +23,6 @@ pub(super) fn unavailable(error: Unavailable) -> Problem {
     Problem::new(code, error.to_string())
 }
 
-/// Why a task hub is not there, as a problem.
 pub(super) fn from_hub(error: &HubError) -> Problem {
     let code = match error {
         HubError::NotFound(_) => &codes::HUB_NOT_FOUND,

@@ -1,6 +1,4 @@
-//! Singletons in the API: one program at a time holds a right under a name, with a number that fences others.
-//!
-//! Not here: who gets it (`engine::partition::singletons`).
+//! Handlers for singletons: named, expiring locks with fencing tokens.
 
 use api::{NewHolder, ReleaseSingletonQuery, SCHEMA, Singleton};
 use axum::Json as JsonBody;
@@ -19,15 +17,14 @@ use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
 use super::routes::actions::Idempotency;
 
-/// Longer than this nobody holds one without saying so again: a day.
+/// Longest hold without a renewal.
 const SECONDS_MAX: u32 = 24 * 60 * 60;
-/// Bytes of a holder's name.
 const HOLDER_CHARS_MAX: usize = 256;
 
 fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
     let is_name =
         (1..=HOLDER_CHARS_MAX).contains(&holder.chars().count()) && !holder.chars().any(char::is_control);
-    let invalid = || Problem::new(code, "`holder` has 1 to 256 characters that can be printed");
+    let invalid = || Problem::new(code, "`holder` must be 1 to 256 printable characters");
     is_name.then_some(holder).ok_or_else(invalid)
 }
 
@@ -39,18 +36,31 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Who holds a singleton now.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "showSingleton", params(("hub" = String, Path), ("id" = String, Path)), responses((status = 200, body = Singleton)))]
+/// Returns the holder of a singleton.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "showSingleton",
+    params(("hub" = String, Path), ("id" = String, Path)),
+    responses((status = 200, body = Singleton))
+)]
 async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Read, Resource::Hub(&path.hub))?;
     let name = path.id.as_str().to_owned();
     let held = app.backend.singleton(path.hub, path.id).await?;
-    let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("nobody holds {name:?}"));
+    let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
     held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(nobody)
 }
 
-/// Holds a singleton if nobody else does, or for longer. Ask again well before its time is over.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "holdSingleton", params(("hub" = String, Path), ("id" = String, Path), Idempotency), request_body = NewHolder, responses((status = 200, body = Singleton)))]
+/// Acquires or renews a singleton.
+///
+/// Renew it well before it expires.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "holdSingleton",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    request_body = NewHolder,
+    responses((status = 200, body = Singleton))
+)]
 async fn hold(
     State(app): State<App>,
     path: InstancePath,
@@ -59,7 +69,7 @@ async fn hold(
 ) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
     if !(1..=SECONDS_MAX).contains(&new.seconds) {
-        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` is 1 to 86400"));
+        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` must be 1 to 86400"));
     }
     let (name, holder) = (path.id.as_str().to_owned(), checked(new.holder, &codes::BODY_INVALID)?);
     let command = HoldSingleton {
@@ -69,7 +79,7 @@ async fn hold(
         seconds: new.seconds,
     };
     app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
-    // What the log says after it, whoever was first.
+    // Read back the holder, since a concurrent request may have won.
     match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
         Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
         Some(held) => {
@@ -81,8 +91,13 @@ async fn hold(
     }
 }
 
-/// Lets a singleton go before its time is over.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/singletons/{id}", tag = "singletons", operation_id = "releaseSingleton", params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery), responses((status = 204, description = "Whoever was named does not hold it")))]
+/// Releases a singleton before it expires.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "releaseSingleton",
+    params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery),
+    responses((status = 204, description = "The named holder no longer holds the singleton"))
+)]
 async fn release(
     State(app): State<App>,
     path: InstancePath,

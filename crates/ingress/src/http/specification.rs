@@ -1,7 +1,6 @@
-//! The handlers about the cluster as it is wanted.
+//! Handlers for declarative configuration and the change lock.
 //!
-//! A plan's name is a hash over what is wanted, what would be changed and the version of what it was made from: it is
-//! made again when it is to be carried out, and any difference shows.
+//! Applying recomputes the plan and compares its ID with the one that the caller reviewed.
 
 use api::{ApplyRequest, BreakLockRequest, ChangePlan, LockBroken, NewHub, SCHEMA};
 use axum::Json as JsonBody;
@@ -28,9 +27,15 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Says what has to change so that the cluster is as it is wanted; with the plan that an answer named before, changes
-/// exactly that, or nothing.
-#[utoipa::path(post, path = "/api/v1/cluster/apply", tag = "cluster", operation_id = "applySpecification", request_body = ApplyRequest, responses((status = 200, body = ChangePlan)))]
+/// Plans the changes needed to reach a specification.
+///
+/// Given a plan ID, applies exactly that plan or nothing.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/apply",
+    tag = "cluster", operation_id = "applySpecification",
+    request_body = ApplyRequest,
+    responses((status = 200, body = ChangePlan))
+)]
 async fn apply(
     State(app): State<App>,
     Json(new): Json<ApplyRequest>,
@@ -41,7 +46,7 @@ async fn apply(
     let mut planned = planner::summarize(&layout, &new.specification, &steps);
     let name = planned.plan.clone();
     if let Some(given) = new.plan {
-        // Another one may have been carried out already: the catalog knows, and does nothing else.
+        // A different ID may name a plan that was already applied. The catalog confirms that or rejects it.
         let (version, steps) =
             if given == name { (layout.charter.version, steps) } else { (u64::MAX, Vec::new()) };
         let by = app.caller()?.name().to_owned();
@@ -53,7 +58,7 @@ async fn apply(
                 return Err(Problem::new(barred(refusal), detail));
             }
             _ if given != name && !planned.changes.is_empty() => {
-                let detail = "nothing was changed: that plan was carried out before, and more is wanted now";
+                let detail = "nothing was changed: that plan was already applied, and the specification now needs further changes";
                 return Err(Problem::new(&codes::PLAN_OUTDATED, detail));
             }
             _ => (planned.plan, planned.applied) = (given, true),
@@ -62,7 +67,7 @@ async fn apply(
     Ok(JsonBody(planned))
 }
 
-/// Each command with the name of who gives it, after that there is a plan.
+/// Attributes each command to the caller, preceded by an audit event for the plan.
 fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     let begun = Command::RecordAuditEvent(deed("apply-plan", plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
@@ -70,16 +75,22 @@ fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     [begun].into_iter().chain(commands).map(step).collect()
 }
 
-/// Lets task hubs and nodes be changed without a plan, in an emergency. Status says so until a plan locks the cluster
-/// again, or opens it.
-#[utoipa::path(post, path = "/api/v1/cluster/break-lock", tag = "cluster", operation_id = "breakLock", request_body = BreakLockRequest, responses((status = 200, body = LockBroken)))]
+/// Breaks the change lock in an emergency.
+///
+/// Status shows a warning until a plan locks or unlocks the cluster.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/break-lock",
+    tag = "cluster", operation_id = "breakLock",
+    request_body = BreakLockRequest,
+    responses((status = 200, body = LockBroken))
+)]
 async fn break_lock(
     State(app): State<App>,
     Json(BreakLockRequest { reason }): Json<BreakLockRequest>,
 ) -> Result<JsonBody<LockBroken>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     if !(1..=1_000).contains(&reason.chars().count()) {
-        return Err(Problem::new(&codes::BODY_INVALID, "reason has not 1 to 1000 characters"));
+        return Err(Problem::new(&codes::BODY_INVALID, "reason must be 1 to 1000 characters"));
     }
     if app.backend.layout().await?.charter.lock() != Lock::Locked {
         return Ok(JsonBody(LockBroken { schema: SCHEMA, changed: false }));

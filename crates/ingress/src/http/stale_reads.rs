@@ -1,7 +1,6 @@
-//! Reads that this node answers from what it has, whoever leads: `Outlast-Age-Max`.
+//! Bounded-staleness reads from local replicas, requested with `Outlast-Age-Max`.
 //!
-//! A route that can be read so takes [`Looks`], and its answer has an [`AsOf`]. Without the header an answer
-//! is current, and has none. Not here: the replicas (`partition::replica::looking`).
+//! Such a response includes an [`AsOf`]. Without the header, reads go to the leader.
 
 use std::time::Duration;
 
@@ -16,9 +15,8 @@ use utoipa::IntoParams;
 use super::backend::{Answer, Backend};
 use super::problem::Problem;
 
-/// The header.
 const AGE_MAX: &str = "outlast-age-max";
-/// The longest age that is read at all.
+/// Largest age that parses.
 const AGE_READABLE: Duration = Duration::from_secs(100_000_000);
 
 fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
@@ -32,23 +30,23 @@ fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
     }
 }
 
-/// The parameters that the header becomes.
+/// Describes the header in OpenAPI.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct AgeMax {
-    /// Answer from what this node has, without asking who leads: at most so old, such as `30s`, or `any`. The
-    /// answer says in `as_of` how old it is.
+    /// Read from the node's local replica without contacting the leader. The value is the maximum staleness,
+    /// such as `30s`, or `any`. The response reports the actual staleness in `as_of`.
     #[param(rename = "Outlast-Age-Max", example = "30s", pattern = "^(any|[0-9]{1,6}(ms|s)?)$")]
-    #[expect(dead_code, reason = "describes the header; `Looks` reads it")]
+    #[expect(dead_code, reason = "describes the header; `ReadMode` reads it")]
     age_max: Option<String>,
 }
 
-/// What a caller wants to read.
+/// The consistency that a caller requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadMode {
-    /// The current state, from who leads.
+    /// Read the current state from the leader.
     Leader,
-    /// What is here, at most so old.
+    /// Read the local replica, with an optional staleness bound.
     Local(Option<Duration>),
 }
 
@@ -65,7 +63,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ReadMode {
 }
 
 impl ReadMode {
-    /// Reads, and says how old it is where the leader was not asked.
+    /// Runs a read and, for a local one, returns its staleness.
     pub(super) async fn read<T>(
         self,
         backend: &dyn Backend,

@@ -1,6 +1,4 @@
-//! What a node says of itself and of what it hears: within two seconds, whoever is down.
-//!
-//! Not here: the words of single warnings (`warnings`).
+//! Assembles a node's status within two seconds, even if other nodes are down.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,16 +20,15 @@ use super::backend::Backend as _;
 use super::convert;
 use super::node::NodeApi;
 
-/// How long one part of the status may take; there are two, one after the other.
+/// Timeout of each of the two sequential phases.
 pub(super) const SOON: Duration = Duration::from_millis(800);
 
 impl NodeApi {
-    /// All hubs, soon, whoever is down: what does not answer in time is shown as it was heard last or left
-    /// out, and warnings say so.
+    /// Lists hubs with a timeout. Data that is late is taken from the cache or omitted, with a warning.
     async fn hubs_soon(&self) -> (Vec<api::Hub>, Vec<Warning>) {
         let Ok(node) = self.node() else { return Default::default() };
         let mut warnings = Vec::new();
-        // All at once: each may take its time.
+        // Concurrent, because each may use the whole timeout.
         let (views, leases, charter, credentials, reports) = tokio::join!(
             soon(node.hubs()),
             soon(node.leases()),
@@ -59,12 +56,15 @@ impl NodeApi {
         warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
         for (hub, partitions) in node.leaderless() {
             let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let detail = format!("hub {hub}: nobody leads partitions {list}");
+            let detail = format!("hub {hub}: no leader for partitions {list}");
             warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
         }
         let charter = charter.unwrap_or_else(|| node.known().borrow().charter);
         if charter.lock() == Lock::Broken {
-            warnings.push(warning(&codes::LOCK_BROKEN, "the audit log says who and why".to_owned()));
+            warnings.push(warning(
+                &codes::LOCK_BROKEN,
+                "the change lock was broken; the audit log has the actor and reason".to_owned(),
+            ));
         }
         let now = self.wall();
         warnings.extend(of_others(&reports.unwrap_or_default(), &nodes.nodes, node.gateway().me(), now));
@@ -78,7 +78,7 @@ impl NodeApi {
         (futures_util::future::join_all(counted).await, warnings)
     }
 
-    /// A hub with its counts, and then with what is wrong with its locks, as far as that comes in time.
+    /// Adds counts and then lock checks to a hub, as far as the timeout allows.
     async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
         let mut shown = convert::hub(view, None);
         let looking = Box::pin(async {
@@ -95,7 +95,7 @@ impl NodeApi {
         shown
     }
 
-    /// What the node says of itself.
+    /// The node's current status.
     pub(super) async fn now(&self) -> NodeStatus {
         self.set_gauges();
         let (hubs, silent) = self.hubs_soon().await;
@@ -107,7 +107,7 @@ impl NodeApi {
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
         let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));
         let stuck = stuck.chain(hubs.iter().flat_map(of_locks));
-        // One look for both, so that they agree.
+        // Read once, so that readiness and the warning agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
         let ready = is_ready && unserved.is_none() && !self.has_halted();
         let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(unserved).chain(silent);
@@ -136,7 +136,7 @@ impl NodeApi {
         name.unwrap_or_else(|| me.to_string())
     }
 
-    /// Gauges that are read where they are kept, before each scrape.
+    /// Refreshes the gauges that are sampled before each scrape.
     fn set_gauges(&self) {
         let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
         let partitions: i64 = open.iter().map(|hub| i64::from(hub.partitions())).sum();
@@ -145,7 +145,7 @@ impl NodeApi {
         self.node.get().inspect(|node| node.measure());
     }
 
-    /// Work that no connected worker takes, or that workers keep giving back, by hub and name.
+    /// Warnings about work that has no worker or is repeatedly abandoned.
     fn work_that_waits(&self) -> Vec<Warning> {
         let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
         let now = self.platform.clock.monotonic();
@@ -153,7 +153,7 @@ impl NodeApi {
     }
 }
 
-/// What comes in time.
+/// Returns `None` on an error or timeout.
 pub(super) async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
     tokio::time::timeout(SOON, answer).await.ok()?.ok()
 }

@@ -1,6 +1,4 @@
-//! What an instance waits for, as a sentence: from what the engine knows and where its work stands.
-//!
-//! Not here: finding either. An operator who reads this should know what to do next.
+//! Explains what an instance is waiting for, so that an operator knows what to do next.
 
 use api::{WaitingFor, WaitingKind};
 use engine::catalog::Party;
@@ -9,18 +7,18 @@ use server::admin::convert::time;
 use server::dispatch::{ItemStatus, Kind, Stage};
 use server::observe::codes;
 
-/// What an open instance waits for; `standings`: its work that is on the board.
+/// `standings` is the dispatch status of the instance's work items.
 pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Option<WaitingFor> {
     let (kind, detail, code) = match &view.waiting {
         Waiting::Nothing => return None,
         Waiting::Worker => {
             let turn = standings.iter().find(|standing| standing.kind == Kind::Turn);
             let (detail, code) =
-                turn.map_or_else(|| ("its next turn, which a worker will take".to_owned(), None), worker);
+                turn.map_or_else(|| ("a worker to run its next turn".to_owned(), None), worker);
             (WaitingKind::Worker, detail, code)
         }
         Waiting::Start(at) => (WaitingKind::Schedule, format!("its start at {}", time(*at)), None),
-        Waiting::Resume { reason } => (WaitingKind::Resume, held("somebody who resumes it", reason), None),
+        Waiting::Resume { reason } => (WaitingKind::Resume, held("a resume request", reason), None),
         Waiting::Stuck { reason } => (WaitingKind::Stuck, reason.clone(), Some(codes::INSTANCE_STUCK.id)),
         Waiting::Tasks(open) => {
             let own = tasks(open);
@@ -35,7 +33,7 @@ pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Opti
     Some(WaitingFor { kind, detail, code: code.map(str::to_owned) })
 }
 
-/// What a turn or an activity waits for, with a code where somebody should do something about it.
+/// Explains a work item's wait, with a code if it needs attention.
 fn worker(standing: &ItemStatus) -> (String, Option<&'static str>) {
     let ItemStatus { name, version, given_back, attempts, .. } = standing;
     let what = match standing.kind {
@@ -51,26 +49,26 @@ fn worker(standing: &ItemStatus) -> (String, Option<&'static str>) {
         Stage::NextTry { after } if *given_back > 0 => {
             let seconds = after.as_secs_f64();
             let detail = format!(
-                "a worker that does not give {of} back: {given_back} times so far, next try in {seconds:.1} s"
+                "a worker to accept {of}: abandoned {given_back} times so far, next try in {seconds:.1} s"
             );
             (detail, Some(codes::GIVEN_BACK.id))
         }
         Stage::NextTry { after } => {
             let seconds = after.as_secs_f64();
             let detail = format!(
-                "a worker that gets through {of}: {attempts} went away with it or gave no answer that could be used, \
-                 next try in {seconds:.1} s"
+                "a worker to complete {of}: {attempts} attempts ended without a valid result, next try \
+                 in {seconds:.1} s"
             );
             (detail, Some(codes::REDELIVERED_TOO_OFTEN.id))
         }
-        Stage::Answer => (format!("the answer of the worker that has {of}"), None),
+        Stage::Answer => (format!("the result from the worker running {of}"), None),
     }
 }
 
-/// Where the owner of the task hub has no worker for this, others may well be connected: that is told too.
+/// Also mentions connected workers that are on standby or lack a grant.
 fn no_worker(of: &str, ItemStatus { whose, standing_by, .. }: &ItemStatus) -> String {
     if whose.trusted.is_some() && *standing_by > 0 {
-        let grant = "it may run elsewhere, but `outlast lease grant` has not been given to";
+        let grant = "it may run at another site, but `outlast lease grant` does not cover";
         return format!("a worker for {of}; {grant} any of the {standing_by} connected");
     }
     let name = |name: &Option<String>| name.clone().unwrap_or_default();
@@ -81,8 +79,12 @@ fn no_worker(of: &str, ItemStatus { whose, standing_by, .. }: &ItemStatus) -> St
     let owner = Party { site: &site, app: &app };
     match standing_by {
         0 => format!("a worker for {of}; the task hub is owned by {owner}, which has none connected"),
-        1 => format!("a worker for {of}; the task hub is owned by {owner}, and the one connected stands by"),
-        many => format!("a worker for {of}; the task hub is owned by {owner}, and {many} others stand by"),
+        1 => format!(
+            "a worker for {of}; the task hub is owned by {owner}, and the only connected worker is on standby"
+        ),
+        many => format!(
+            "a worker for {of}; the task hub is owned by {owner}, and {many} other workers are on standby"
+        ),
     }
 }
 
@@ -128,7 +130,7 @@ mod tests {
             "1 activity, 2 timers"
         );
         assert_eq!(tasks(&OpenTasks::default()), "an external event");
-        assert_eq!(held("somebody who resumes it", "audit"), "somebody who resumes it: audit");
+        assert_eq!(held("a resume request", "audit"), "a resume request: audit");
     }
 
     #[test]
@@ -143,7 +145,9 @@ mod tests {
         let whose = Whose::from(Party { site: "west", app: "shop" });
         let owned =
             |standing_by| ItemStatus { whose: whose.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
-        for (standing_by, told) in [(0, "which has none connected"), (1, "and the one connected stands by")] {
+        for (standing_by, told) in
+            [(0, "which has none connected"), (1, "and the only connected worker is on standby")]
+        {
             let detail = worker(&owned(standing_by)).0;
             assert!(detail.ends_with(&format!("the task hub is owned by west/shop, {told}")), "{detail}");
         }
@@ -151,7 +155,7 @@ mod tests {
         assert!(detail.contains("3 times so far, next try in 1.5 s"), "{detail}");
         assert_eq!(code, Some("OL-3010"));
         let (detail, code) = told(Stage::NextTry { after }, 0);
-        assert!(detail.contains("4 went away with it"), "{detail}");
+        assert!(detail.contains("4 attempts ended"), "{detail}");
         assert_eq!(code, Some("OL-3004"));
         assert_eq!((told(Stage::Slot, 0).1, told(Stage::Answer, 0).1), (None, None));
     }

@@ -333,7 +333,7 @@ impl Cluster {
             let mut asked = self.nodes[node].server().outlast(&["node", "remove", lost, "--yes"]);
             assert!(!asked.ended().success(), "{}", asked.transcript());
             let said = asked.transcript();
-            if said.contains("does not say whether writes are queued") { Ok(()) } else { Err(said) }
+            if said.contains("has not reported whether it has queued writes") { Ok(()) } else { Err(said) }
         });
     }
 
@@ -453,7 +453,7 @@ fn a_node_that_is_gone_for_good_is_replaced_and_the_next_loss_is_survived() {
     let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
     let is_named = |warning: &Value| {
         warning["code"] == "OL-5033"
-            && warning["detail"].as_str().is_some_and(|it| it.starts_with("n1 silent"))
+            && warning["detail"].as_str().is_some_and(|it| it.starts_with("n1 unresponsive"))
     };
     assert!(warnings.iter().any(is_named), "{status}");
     cluster.kill(2);

@@ -378,7 +378,7 @@ fn work_that_no_worker_takes_is_told_wherever_one_looks() {
     let told = server.outlast(&["instance", "show", "lonely"]).succeeded();
     contains(&told, &["nobody-runs-this", "\"7\"", "none is connected"]);
     let told = server.outlast(&["status"]).succeeded();
-    contains(&told, &["OL-3005", "nobody-runs-this", "no worker takes 1 turn"]);
+    contains(&told, &["OL-3005", "nobody-runs-this", "no worker handles 1 turn"]);
 }
 
 #[test]

@@ -8,8 +8,8 @@ use super::convert::time;
 use crate::node::layout::Layout;
 use crate::observe::rfc3339;
 
-/// The place behind `deed`, if that follows and is as it was written. This is what `outlast audit verify`
-/// asks of each deed, so that it need not trust the server.
+/// Checks that `event` directly follows `checkpoint` and is unmodified, and returns the next checkpoint.
+/// `outlast audit verify` runs this locally, so it need not trust the server.
 pub fn verify_next(checkpoint: &AuditCheckpoint, event: &AuditEvent) -> Result<AuditCheckpoint, Broken> {
     let broken = Broken { number: checkpoint.number + 1 };
     let (seconds, nanos) = rfc3339::parse(&event.at).ok_or(broken)?;

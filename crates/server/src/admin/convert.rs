@@ -9,12 +9,12 @@ use engine::time::Timestamp;
 use super::AdminError;
 use crate::observe::rfc3339;
 
-/// A time of the engine as text.
+/// Formats a timestamp as RFC 3339.
 pub fn time(at: Timestamp) -> String {
     rfc3339::format(at.seconds(), at.nanos())
 }
 
-/// The engine's word for a hub's mode.
+/// Converts an execution mode to the engine's type.
 pub fn mode_of(mode: HubMode) -> Mode {
     match mode {
         HubMode::Conservative => Mode::Conservative,
@@ -22,7 +22,7 @@ pub fn mode_of(mode: HubMode) -> Mode {
     }
 }
 
-/// The engine's word for the loss that a hub survives.
+/// Converts a failure level to the engine's type.
 pub fn survive_of(survive: HubSurvive) -> Survive {
     match survive {
         HubSurvive::Host => Survive::Host,
@@ -31,7 +31,7 @@ pub fn survive_of(survive: HubSurvive) -> Survive {
     }
 }
 
-/// The API's word for it.
+/// Converts a failure level to the API's type.
 pub fn survive(survive: Survive) -> HubSurvive {
     match survive {
         Survive::Host => HubSurvive::Host,
@@ -40,16 +40,16 @@ pub fn survive(survive: Survive) -> HubSurvive {
     }
 }
 
-/// A point in time; `field` is what errors call it.
+/// Parses an RFC 3339 time. `field` names it in errors.
 pub fn parse_time(field: &str, text: &str) -> Result<Timestamp, AdminError> {
     let found = rfc3339::parse(text).map(|(seconds, nanos)| Timestamp::new(seconds, nanos));
     found.ok_or_else(|| {
-        let detail = format!("{field}: {text:?} is no time like 2026-11-21T12:00:00Z");
+        let detail = format!("{field}: {text:?} is not an RFC 3339 time such as 2026-11-21T12:00:00Z");
         AdminError::InvalidParameter(detail)
     })
 }
 
-/// A length of time: seconds, or a number with a unit like `500ms`.
+/// Parses seconds, or a duration such as `500ms`.
 pub fn parse_span(field: &str, text: &str, max: Duration) -> Result<Duration, AdminError> {
     use crate::config::{Kind, Value};
 
@@ -58,8 +58,8 @@ pub fn parse_span(field: &str, text: &str, max: Duration) -> Result<Duration, Ad
     let kind = Kind::Duration { min: 0, max: u64::try_from(max.as_millis()).unwrap_or(u64::MAX) };
     match Value::parse(kind, &with_unit) {
         Ok(Value::Duration(span)) => Ok(span),
-        Ok(_) | Err(_) => {
-            Err(AdminError::InvalidParameter(format!("{field}: {text:?} is no time; allowed: {kind}")))
-        }
+        Ok(_) | Err(_) => Err(AdminError::InvalidParameter(format!(
+            "{field}: {text:?} is not a valid duration; allowed: {kind}"
+        ))),
     }
 }

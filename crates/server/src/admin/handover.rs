@@ -14,9 +14,9 @@ use crate::dispatch::{Needed, NeededKind};
 use crate::node::cluster::leases::preflight::Preflight;
 use crate::node::cluster::leases::status::LeaseStatus;
 
-/// A replica that lacks more takes long to lead, and its partition would stand still meanwhile.
+/// Maximum lag in log entries. A partition is unavailable while its new leader catches up.
 const BEHIND_MAX: u64 = 10_000;
-/// Kinds of work that a message names.
+/// Maximum number of work types listed in a message.
 const LISTED_WORK_MAX: usize = 5;
 
 /// A condition that blocks a move. Sites and owners are formatted by [`describe_owner`].
@@ -90,7 +90,7 @@ pub fn choose_target(
     }
 }
 
-/// How messages call an owner, or a site alone where no app is named.
+/// Formats a site and optional app. The text is also part of audit events and approval requests.
 pub fn describe_owner(party: Party<'_>) -> String {
     let app = if party.app.is_empty() { String::new() } else { format!(", app {:?}", party.app) };
     match party.site {
@@ -112,7 +112,7 @@ pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment
     }
     let nodes = nodes_at(status, to);
     if nodes.is_empty() {
-        // A node alone need not have said who it is.
+        // A single node may never have registered.
         if !(status.layout.nodes.is_empty() && to == status.here) {
             let sites = status.layout.nodes.iter().map(|node| &node.site).chain([&status.here]);
             let known: BTreeSet<String> = sites.map(|site| at_site(site)).collect();
@@ -154,7 +154,7 @@ pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment
     plan
 }
 
-/// Adds what the hub's partitions would find at a site.
+/// Adds the blockers and notes that follow from the partitions' reports.
 pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment) {
     let Preflight { untaken, has_workers, activities, behind, silent, partial } = prospect;
     if !silent.is_empty() {
@@ -167,16 +167,18 @@ pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment)
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         plan.blockers.push(Blocker::NoWorker { site: site.to_owned(), work: list.join(", ") + &more });
     } else if !has_workers {
-        plan.notes.push(format!("no worker is connected at {site}; nothing needs one now"));
+        plan.notes.push(format!("no worker is connected at {site}; no current work needs one"));
     }
     if *behind > BEHIND_MAX {
         plan.blockers.push(Blocker::ReplicationLag { site: site.to_owned(), entries: *behind });
     }
     if *activities > 0 {
-        plan.notes.push(format!("{activities} activities go on where they are, and their results count"));
+        plan.notes.push(format!(
+            "{activities} running activities will finish where they are, and their results will be accepted"
+        ));
     }
     if !partial.is_empty() {
-        plan.notes.push("there are more open orchestrations than were looked at".to_owned());
+        plan.notes.push("only some of the open orchestrations were checked".to_owned());
     }
 }
 
@@ -184,8 +186,7 @@ fn nodes_at<'a>(status: &'a LeaseStatus, site: &str) -> Vec<&'a NodeView> {
     status.layout.nodes.iter().filter(|node| node.site == site).collect()
 }
 
-/// Where a lease can go that its owner is not to have any more, the best first: the site that the hub prefers,
-/// then those with the most nodes that answer.
+/// Eligible sites other than the owner: the preferred site first, then by number of reachable nodes.
 pub fn successors(status: &LeaseStatus) -> Vec<String> {
     let mut sites: BTreeMap<&str, usize> = BTreeMap::new();
     for node in status.layout.nodes.iter().filter(|node| node.site != status.lease.owner && !node.witness) {
@@ -201,7 +202,7 @@ pub fn successors(status: &LeaseStatus) -> Vec<String> {
         .collect();
     ranked.into_iter().rev().map(|(_, _, site)| site.to_owned()).collect()
 }
-/// Work of a name and version, in words.
+/// Formats the kind, name and version of work.
 pub fn describe_work(needed: &Needed) -> String {
     let kind = match needed.kind() {
         NeededKind::Orchestration => "orchestration",

@@ -20,7 +20,7 @@ use super::quorum::{QuorumLoss, quorum_losses, voting, with_leaving};
 use crate::node::layout::Layout;
 use crate::observe::{codes, rfc3339};
 
-/// Entries that a voter may lack: more than a busy partition writes in a round trip between regions.
+/// Tolerated lag in log entries: more than a busy partition writes in a cross-region round trip.
 const LAG_MAX: u64 = 4_096;
 
 /// The state that one node has gathered for a health evaluation.
@@ -48,10 +48,10 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
-    // Replicas that are placed count as voters there, which they may not be yet.
+    // Where voters are unknown, every placed replica was counted as one, which may be too optimistic.
     for (hub, partition) in layout.leaders.keys().filter(|group| !layout.voters.contains_key(*group)) {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(*hub, *partition))) {
-            let detail = "it is not known which of its replicas vote".to_owned();
+            let detail = "the current voters are unknown".to_owned();
             findings.push(Finding::own("voters", Health::Warning, detail));
         }
     }
@@ -65,11 +65,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(hub))) {
             let name = hub_name(&layout, hub).unwrap_or_default();
             findings.extend(locks::describe(summary, &name).into_iter().map(|(code, detail)| {
-                Finding::own(
-                    code.id,
-                    Health::Warning,
-                    format!("{detail}, `outlast explain {}` what to do", code.id),
-                )
+                Finding::own(code.id, Health::Warning, format!("{detail} and `outlast explain {}`", code.id))
             }));
         }
     }
@@ -82,7 +78,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     let me = layout.node(node).map_or(Kind::Cluster, |node| Kind::Node(node.id));
     found.entry(me.into()).or_default().extend(node_findings);
     if reports.is_none() || cached_at.is_some() {
-        let detail = "it does not answer, so what is reported is not known".to_owned();
+        let detail = "the catalog is unavailable, so health reports cannot be read".to_owned();
         found.entry(Kind::Catalog.into()).or_default().push(Finding::own(
             codes::CATALOG_SILENT.id,
             Health::Error,
@@ -90,7 +86,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
         ));
     }
     if layout.charter.edition() < EDITION {
-        let detail = "some nodes are of an older version: what this one brings is not used yet";
+        let detail = "some nodes run an older version, so new features are not active yet";
         found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
             "versions",
             Health::Warning,
@@ -112,7 +108,7 @@ fn to_state(health: Health) -> HealthState {
     }
 }
 
-/// Voters that are heard and could not stand in for another at once.
+/// Finds reachable voters that lag too far to replace another immediately.
 fn lag_findings(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
     let mut found = Vec::new();
     for placement in voting(layout) {
@@ -121,21 +117,21 @@ fn lag_findings(layout: &Layout) -> Vec<((HubId, PartitionId), Finding)> {
             let Some(lag) = layout.lag(group, voter.replica).filter(|lag| *lag > LAG_MAX) else { continue };
             let node =
                 layout.node(voter.node).map_or_else(|| voter.node.to_string(), |node| node.name.clone());
-            let detail = format!("its replica on {node} lacks {lag} entries");
+            let detail = format!("the replica on {node} is {lag} log entries behind");
             found.push((group, Finding::own("lag", Health::Warning, detail)));
         }
     }
     found
 }
 
-/// That a hub has no owner, or would have none without its site although another has replicas of it.
+/// Reports a hub whose owner is down, or that cannot fail over although another site has replicas.
 fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Finding> {
     let owner = &lease.owner;
     if lease.is_every_sites() {
         return None;
     }
     if lease.unowned_since.is_some() {
-        let detail = format!("site {owner:?} owns it and is gone: nobody brings it forward");
+        let detail = format!("owner site {owner:?} is down and the hub has not failed over");
         return Some(Finding::own(codes::LEASE_UNOWNED.id, Health::Error, detail));
     }
     let placed = layout.placements.iter().filter(|it| it.hub.0 == lease.hub).flat_map(|it| &it.replicas);
@@ -146,17 +142,23 @@ fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Findi
     } else if others.iter().all(|site| lease.policy.drained.contains(site)) {
         "the other sites are drained"
     } else if !lease.policy.fails_over(now) {
-        "its failover is paused"
+        "failover is paused"
     } else {
         return None;
     };
-    Some(Finding::own("failover", Health::Warning, format!("it stops with site {owner:?}: {why}")))
+    Some(Finding::own(
+        "failover",
+        Health::Warning,
+        format!("the hub will stall if site {owner:?} fails: {why}"),
+    ))
 }
 
 fn quorum_finding(lack: QuorumLoss) -> Finding {
     let (health, detail) = match lack {
-        QuorumLoss::Possible => (Health::Warning, "it needs a replica that is to go, which may be lost"),
-        QuorumLoss::Certain => (Health::Error, "they are changing, and the old or the new have no majority"),
+        QuorumLoss::Possible => (Health::Warning, "quorum depends on an outgoing replica, which may be lost"),
+        QuorumLoss::Certain => {
+            (Health::Error, "a membership change is in progress, and the old or new voters have no quorum")
+        }
     };
     Finding::own("voters", health, detail.to_owned())
 }
@@ -208,7 +210,7 @@ mod tests {
         };
         let detail: Vec<_> =
             lag_findings(&layout).into_iter().map(|(_, finding)| finding.description).collect();
-        assert_eq!(detail, ["its replica on 3 lacks 4097 entries"]);
+        assert_eq!(detail, ["the replica on 3 is 4097 log entries behind"]);
     }
 
     #[test]

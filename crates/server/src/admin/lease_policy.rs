@@ -17,19 +17,19 @@ use super::convert::parse_span;
 use crate::config::parse_receiver;
 use crate::node::layout::Layout;
 
-/// A failover is paused for a repair, not for ever: 30 days.
+/// Longest failover pause. A pause is meant for maintenance.
 pub const PAUSE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// What the API's description allows, and the catalog.
+/// Matches the OpenAPI schema and the catalog's limit.
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 const TIMES_MAX: u32 = 24;
-/// As of the setting `lease.silence_max`.
+/// Matches the limit of the setting `lease.failover_timeout`.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
 pub(super) fn to_grant(HubWorkerGrant { site, app }: HubWorkerGrant) -> WorkerGrant {
     WorkerGrant { site, app }
 }
 
-/// What holds after a request.
+/// Applies a request to a policy. Omitted fields are unchanged.
 pub fn merge_policy(
     before: LeasePolicy,
     new: NewLeasePolicy,
@@ -48,7 +48,7 @@ pub fn merge_policy(
         HubOtherApps::StandBy => OtherApps::StandBy.into(),
     });
     let fail_back = match new.fail_back {
-        // Never, though it has to be readable.
+        // A limit of zero disables failback, but the other fields must still be valid.
         Some(wanted) => Some(read_fail_back(wanted)?).filter(|wanted| wanted.returns_max > 0),
         None => before.fail_back,
     };
@@ -78,13 +78,14 @@ pub fn merge_policy(
     })
 }
 
-/// What puts a policy in the place of a lease's. A site that has lost its last node stands in the way of no change.
+/// Builds the command that replaces a policy. Sites that have lost their last node do not block it.
 pub fn set_policy_command(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
     let keeps_sites = layout.charter.edition() >= engine::catalog::KEEPS_SITES_SINCE;
     SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
 }
 
-/// Names a site that a policy newly counts on, and where no node could lead. The catalog would refuse it without that.
+/// Rejects a newly referenced site that has no node able to lead. The catalog would too, but without naming
+/// it.
 pub fn check_new_sites(
     layout: &Layout,
     before: &LeasePolicy,
@@ -96,34 +97,34 @@ pub fn check_new_sites(
         .try_for_each(|site| is_among(leaders(), site, "no node that could lead"))
 }
 
-/// A site that no node has is one that was mistyped: nothing would be kept from it.
+/// Rejects a site without nodes, which is probably a typo.
 pub fn check_site(layout: &Layout, site: &str) -> Result<(), AdminError> {
     is_among(layout.nodes.iter(), site, "no node")
 }
 
 fn is_among<'a>(nodes: impl Iterator<Item = &'a NodeView>, site: &str, none: &str) -> Result<(), AdminError> {
     let known: BTreeSet<&str> = nodes.map(|node| node.site.as_str()).collect();
-    // A node alone need not have said who it is.
+    // A single node may never have registered.
     if known.is_empty() || known.contains(site) {
         return Ok(());
     }
     let known: Vec<String> = known.into_iter().map(|site| format!("{site:?}")).collect();
-    let detail = format!("{none} is at site {site:?}; there are {}", known.join(", "));
+    let detail = format!("{none} is at site {site:?}; known sites: {}", known.join(", "));
     Err(AdminError::InvalidRequest(detail))
 }
 
-/// Grants without those that are for these workers, or for some of them. One that is for others too cannot go.
+/// Removes the grants covered by `of`. Fails if a broader grant would still include those workers.
 fn revoked(mut grants: Vec<WorkerGrant>, of: Option<WorkerGrant>) -> Result<Vec<WorkerGrant>, AdminError> {
     let Some(of) = of else { return Ok(grants) };
     grants.retain(|grant| !of.includes(&grant.site, &grant.app));
     if grants.iter().any(|grant| grant.includes(&of.site, &of.app)) {
-        let detail = "a wider grant includes these workers: revoke that, and grant the others anew";
+        let detail = "a broader grant includes these workers; revoke it, then grant the other workers again";
         return Err(AdminError::InvalidRequest(detail.to_owned()));
     }
     Ok(grants)
 }
 
-/// A list with one more and one less.
+/// Adds and removes an item in a sorted set.
 fn changed<T: Ord>(mut list: Vec<T>, more: Option<T>, less: Option<&T>) -> Vec<T> {
     list.extend(more);
     list.retain(|one| Some(one) != less);
@@ -147,7 +148,6 @@ pub fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
     names.map(told).collect()
 }
 
-/// Reads where activities of a name run.
 fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, AdminError> {
     let (rule, site) = match (text, text.strip_prefix("site=")) {
         ("owner", _) => (PlaceRule::Owner, ""),
@@ -155,7 +155,9 @@ fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, AdminError> {
         ("every-site", _) => (PlaceRule::EverySite, ""),
         (_, Some(site)) => (PlaceRule::OneSite, site),
         (_, None) => {
-            let detail = format!("{activity:?} is at `owner`, `prefer-owner`, `every-site` or `site=NAME`");
+            let detail = format!(
+                "the placement of {activity:?} must be `owner`, `prefer-owner`, `every-site` or `site=NAME`"
+            );
             return Err(AdminError::InvalidRequest(detail));
         }
     };
@@ -174,13 +176,14 @@ pub fn fail_back(of: &FailBack) -> HubFailBack {
     }
 }
 
-/// Reads when a hub goes back by itself.
 fn read_fail_back(of: HubFailBack) -> Result<FailBack, AdminError> {
     let invalid = AdminError::InvalidRequest;
     if of.stable_seconds > STABLE_SECONDS_MAX || of.times_a_day > TIMES_MAX {
-        return Err(invalid("`fail_back` waits for 7 days at most, and goes 24 times".to_owned()));
+        return Err(invalid(
+            "`fail_back` allows at most 604800 `stable_seconds` (7 days) and 24 `times_a_day`".to_owned(),
+        ));
     }
-    let unreadable = || invalid("`window` is a part of a day, such as 22:00-04:00".to_owned());
+    let unreadable = || invalid("`window` must be a daily time range, such as 22:00-04:00".to_owned());
     let window = of.window.map(|text| read_window(&text).ok_or_else(unreadable)).transpose()?;
     let ask = of.ask.unwrap_or_default();
     if !ask.is_empty() {

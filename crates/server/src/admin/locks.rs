@@ -14,13 +14,13 @@ use crate::node::Hub;
 use crate::observe::codes::{self, Code};
 use crate::partition::messages::Unavailable;
 
-/// Younger locks are not judged: partitions are read at different moments, and busy ones have moved on in between.
+/// Newer locks are skipped, because partitions are read at different times and may disagree about them.
 const HELD_MIN: Duration = Duration::from_secs(60);
-/// Of so many holders it is asked whether they have ended.
+/// Maximum number of holders checked for having ended.
 const HOLDERS_MAX: usize = 100;
-/// For so long a look reads on: both have to end within the time of a status, and what some locks show is true of all.
+/// Time limit of a scan. Two must fit in a status request, and an issue found in a subset is still real.
 const READING_MAX: Duration = Duration::from_millis(150);
-/// Time for an execution that has just ended to give its locks back.
+/// Time for an execution that has just ended to release its locks.
 const RELEASE_DELAY: Duration = Duration::from_millis(200);
 
 const HEALTHY: LockSummary = LockSummary::Checked { orphaned: 0, deadlocked: 0 };
@@ -53,7 +53,7 @@ pub(super) fn describe(summary: LockSummary, hub: &str) -> Vec<(&'static Code, S
     messages.collect()
 }
 
-/// Looks at the locks of a hub. What seems wrong counts only if a second look finds it too.
+/// Checks a hub's locks. An issue counts only if a second scan confirms it.
 pub async fn check(hub: &Hub, now: Timestamp) -> Result<LockSummary, Unavailable> {
     let locks = held_long(hub, now).await?;
     let mut asked = Vec::new();
@@ -74,7 +74,7 @@ pub async fn check(hub: &Hub, now: Timestamp) -> Result<LockSummary, Unavailable
     })
 }
 
-/// Those that somebody waits for come first, then the oldest.
+/// Returns long-held locks: contended ones first, then the oldest.
 async fn held_long(hub: &Hub, now: Timestamp) -> Result<Vec<LockedEntity>, Unavailable> {
     let mut locks = hub.locks_until(|| tokio::time::sleep(READING_MAX)).await?;
     locks.retain(|lock| lock.holder.since.plus(HELD_MIN) <= now);

@@ -14,7 +14,7 @@ pub fn find_node<'a>(layout: &'a Layout, text: &str) -> Result<&'a NodeView, Adm
     if let Some((one, other)) = by_number.zip(by_name).filter(|(one, other)| one.id != other.id) {
         let (name, number) = (&one.name, other.id.0);
         let detail = format!(
-            "{text:?} is the number of node {name:?} and the name of number {number}: say 0{text} or 0{number}"
+            "{text:?} is both the ID of node {name:?} and the name of node {number}; use 0{text} or 0{number}"
         );
         return Err(AdminError::NodeNotFound(detail));
     }
@@ -33,7 +33,7 @@ pub fn hub_name(layout: &Layout, id: HubId) -> Option<String> {
     layout.hubs.iter().find(|hub| hub.id == id).map(|hub| hub.name.clone())
 }
 
-/// What a sentence calls the hub of such a name.
+/// Formats the result of [`hub_name`] for a message.
 pub fn describe_hub(hub: Option<String>) -> String {
     hub.map_or_else(|| "the catalog".to_owned(), |name| format!("hub {name}"))
 }

@@ -8,7 +8,7 @@ use engine::catalog::{NodeView, PlacementView};
 use super::lookup::{describe_hub, hub_name};
 use crate::node::layout::Layout;
 
-/// Reasons that an answer names.
+/// Maximum number of Raft groups listed in a message.
 const REASONS_MAX: usize = 3;
 
 /// Why a node cannot be drained safely. `example` describes the first affected partition.
@@ -80,8 +80,8 @@ pub fn check_removal_safe(layout: &Layout, view: &NodeView, force: bool) -> Resu
     }
 }
 
-/// Whether replicas may vote in a partition that are not placed any more: one does, or nobody could be asked. Those
-/// of a deleted hub too: it can be brought back.
+/// Whether the partition has a voter that is no longer placed, or its voters are unknown. Deleted hubs count
+/// too, because they can be undeleted.
 fn may_have_unplaced_voter(layout: &Layout, placement: &PlacementView) -> bool {
     let is_placed = |voter: &u64| placement.replicas.iter().any(|replica| replica.replica == *voter);
     let voters = layout.voters.get(&(placement.hub, placement.partition));

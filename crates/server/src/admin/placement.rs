@@ -19,7 +19,7 @@ pub fn to_policy(constraints: &HubPlacement) -> PlacementPolicy {
     }
 }
 
-/// `None` where nothing is wanted.
+/// Converts a policy to its API form. `None` if it has no constraints.
 pub fn from_policy(policy: &PlacementPolicy) -> Option<HubPlacement> {
     (policy != PlacementPolicy::ANYWHERE).then(|| HubPlacement {
         required_domains: policy.required.clone(),
@@ -28,24 +28,24 @@ pub fn from_policy(policy: &PlacementPolicy) -> Option<HubPlacement> {
     })
 }
 
-/// The policy, if it is one.
+/// Converts constraints and checks that they are well-formed.
 pub fn parse_policy(constraints: &HubPlacement) -> Result<PlacementPolicy, AdminError> {
     let policy = to_policy(constraints);
     policy.complaint().map_or(Ok(policy), |why| Err(AdminError::PlacementRejected(why)))
 }
 
-/// Whether a new hub may begin with it.
+/// Validates the constraints of a new hub.
 pub fn check_new_policy(constraints: &HubPlacement, layout: &Layout) -> Result<(), AdminError> {
     mistyped(layout, &parse_policy(constraints)?)
         .map_or(Ok(()), |why| Err(AdminError::PlacementRejected(why)))
 }
 
-/// An invalid domain with a slip in its name would keep the hub off nothing.
+/// Reports a domain without nodes. A mistyped exclusion would otherwise exclude nothing.
 fn mistyped(layout: &Layout, policy: &PlacementPolicy) -> Option<String> {
     policy.empty_domain(&layout.nodes).map(|domain| format!("no node is in {domain}"))
 }
 
-/// What speaks against another policy for a hub.
+/// Why changing a hub's placement policy is unsafe, if it is.
 pub fn policy_blocker(layout: &Layout, hub: &HubView, policy: &PlacementPolicy) -> Option<String> {
     if policy == PlacementPolicy::ANYWHERE {
         return None;
@@ -54,16 +54,16 @@ pub fn policy_blocker(layout: &Layout, hub: &HubView, policy: &PlacementPolicy) 
     mistyped(layout, policy).or_else(|| change_blocker(layout, hub, &wanted))
 }
 
-/// What speaks against a hub's becoming as it is wanted.
+/// Why changing `hub` to `wanted` is unsafe, if it is.
 pub fn change_blocker(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<String> {
     obstacle_to(layout.cluster(&BTreeSet::new()), hub, wanted)
 }
 
-/// What a hub becomes by it.
+/// Returns the hub as it would be after the change.
 pub fn with_replication(change: HubReplication, hub: &HubView) -> Result<HubView, AdminError> {
     let replicas_target = change.replicas.unwrap_or(hub.replicas_target);
     validate_replicas(&hub.name, replicas_target, change.replicas_min).map_err(AdminError::InvalidRequest)?;
-    // One of one was nobody's choice.
+    // With one replica the minimum of 1 was forced, so restore the default.
     let before = if hub.replicas_target == 1 { REPLICAS_MIN } else { hub.replicas_min };
     let replicas_min = change.replicas_min.unwrap_or(before.min(replicas_target));
     let survive = change.survive.map_or(hub.survive, survive_of);
@@ -76,12 +76,11 @@ pub fn check_new_hub_replicas(new: &NewHub) -> Result<(), AdminError> {
         .map_err(AdminError::InvalidRequest)
 }
 
-/// What is wrong with these numbers of replicas for the hub of this name.
 fn validate_replicas(name: &str, target: u32, min: Option<u32>) -> Result<(), String> {
     match min {
-        _ if !(1..=9).contains(&target) => Err(format!("replicas of {name} is not 1 to 9")),
+        _ if !(1..=9).contains(&target) => Err(format!("replicas of {name} must be 1 to 9")),
         Some(min) if !(1..=target).contains(&min) => {
-            Err(format!("replicas_min of {name} is {min}, and has to be 1 to its {target} replicas"))
+            Err(format!("replicas_min of {name} is {min}, but must be 1 to its {target} replicas"))
         }
         Some(_) | None => Ok(()),
     }

@@ -44,10 +44,10 @@ pub trait PlanContext: Sync {
     ) -> impl Future<Output = Result<CreateHub, Self::Error>> + Send;
 }
 
-/// Hex digits of a plan's name.
+/// Length of a plan ID in hex digits.
 const NAME_DIGITS: usize = 32;
 
-/// Refuses what only a plan may do in a locked cluster, as the catalog would: a dry run does not ask it.
+/// Fails if the change lock is set. The catalog enforces it too, but a dry run never reaches the catalog.
 pub fn check_unlocked(layout: &Layout) -> Result<(), AdminError> {
     match layout.charter.lock() {
         Lock::Locked => Err(AdminError::Locked),
@@ -55,16 +55,16 @@ pub fn check_unlocked(layout: &Layout) -> Result<(), AdminError> {
     }
 }
 
-/// A change for people, and the commands that make it.
+/// The description of a change and the commands that make it.
 pub type Step = (PlannedChange, Vec<Command>);
 
-/// What has to change so that everything is as it is wanted.
+/// Computes the steps from the layout to the specification.
 pub async fn plan<C: PlanContext>(
     context: &C,
     layout: &Layout,
     wanted: &Specification,
 ) -> Result<Vec<Step>, C::Error> {
-    // A step is made, and what is dangerous about it is judged, with the room and the nodes that the others leave.
+    // Plan and assess each step against the nodes and capacity that the other steps leave.
     let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
     for (name, node) in &wanted.nodes {
         let (known, Some(capacity)) = (find_node(layout, name)?, node.capacity) else { continue };
@@ -98,7 +98,8 @@ async fn plan_hub<C: PlanContext>(
     let known = layout.hubs.iter().find(|hub| hub.name == *name);
     let is_there = known.is_some_and(|hub| hub.deleted.is_none());
     if wanted.deleted {
-        let danger = Some("its work stops; until it is removed for good it can be brought back".to_owned());
+        let danger =
+            Some("the hub's work stops; it can be undeleted until it is permanently removed".to_owned());
         let delete = Command::DeleteHub(DeleteHub { name: name.clone() });
         return Ok(is_there
             .then(|| step(("delete-hub", name), String::new(), danger, delete))
@@ -119,7 +120,7 @@ async fn plan_hub<C: PlanContext>(
     let replicated = placement::with_replication(HubReplication { survive, replicas, replicas_min }, known)?;
     let policy =
         wanted.placement.as_ref().map_or_else(|| Ok(known.placement.clone()), placement::parse_policy)?;
-    // Each is judged with the other: fewer replicas fit in fewer domains.
+    // Assess placement and replication together: fewer replicas fit in fewer domains.
     steps.extend(plan_placement(layout, &replicated, policy.clone()));
     let after = HubView { placement: policy, ..replicated };
     steps.extend(plan_replication(layout, known, &after));
@@ -127,11 +128,11 @@ async fn plan_hub<C: PlanContext>(
     Ok(steps)
 }
 
-/// Leaves the lease as the step will.
+/// Also updates the lease to its state after the step.
 fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
     let (drained, mut detail) = (status.drained_for_undelete(), String::new());
     if let Some(lease) = status.lease.kept_from(&drained) {
-        (status.lease, detail) = (lease, format!("not to {}", drained.join(", ")));
+        (status.lease, detail) = (lease, format!("drained sites: {}", drained.join(", ")));
     }
     let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
     step(("undelete-hub", name), detail, None, undelete)
@@ -141,7 +142,7 @@ fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<
     let set = Some(SetReplication::from(wanted)).filter(|set| *set != hub.into())?;
     let mut detail = set.to_string();
     if let Some((partition, found)) = shortfall_of(layout.cluster(&BTreeSet::new()), wanted) {
-        detail += &format!("; not reached for now: partition {partition} finds nodes for {found}");
+        detail += &format!("; target not met yet: partition {partition} has only {found} eligible nodes");
     }
     let danger = change_blocker(layout, hub, wanted);
     Some(step(("set-replication", &hub.name), detail, danger, Command::SetReplication(set)))
@@ -183,7 +184,7 @@ async fn create<C: PlanContext>(
         detail += &format!(", {}", SetReplication { survive, target, min, ..SetReplication::default() });
         let found = hub.placements.iter().map(|placed| placed.nodes.len()).min().unwrap_or(1);
         let is_short = u32::try_from(found).is_ok_and(|found| found < target);
-        detail.extend(is_short.then(|| format!(" (not reached for now: it finds nodes for {found})")));
+        detail.extend(is_short.then(|| format!(" (target not met yet: only {found} eligible nodes)")));
     }
     detail.extend(hub.placement.iter().map(|policy| format!(", {policy}")));
     if let Some(lease) = &wanted.lease {
@@ -191,22 +192,23 @@ async fn create<C: PlanContext>(
         hub.policy = Some(policy(layout, &before, lease, context.now())?);
         detail += &format!(", lease {}", describe_lease(lease));
     }
-    let alone = (hub.replicas_target == 1).then(|| "one replica: it stops with its node".to_owned());
+    let alone = (hub.replicas_target == 1)
+        .then(|| "one replica: the hub is unavailable while its node is down".to_owned());
     let is_opened = hub.policy.as_ref().is_some_and(LeasePolicy::is_every_sites);
     let step = step(("create-hub", name), detail, alone, Command::CreateHub(hub));
     Ok(if is_opened { to_every_site(name, step) } else { step })
 }
 
-/// A step that lets every site work is dangerous, and may need a second person.
+/// Marks a step that enables `every_site` ownership as dangerous and subject to two-person approval.
 fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
-    let danger = "workers of every site get its work: nothing keeps them apart";
+    let danger = "workers of every site receive the hub's work, without isolation";
     change.danger =
         Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
     commands.insert(0, Command::RecordAuditEvent(deed("let-every-site-work", hub, "")));
     (change, commands)
 }
 
-/// A hub keeps these for all its life.
+/// Rejects changes to values that are fixed at creation.
 fn check_immutable(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> {
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
@@ -216,7 +218,8 @@ fn check_immutable(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> 
     if others.is_empty() {
         return Ok(());
     }
-    let detail = format!("task hub {} was created with another value of: {}", known.name, others.join(", "));
+    let detail =
+        format!("task hub {} cannot change these values after creation: {}", known.name, others.join(", "));
     Err(AdminError::ImmutableField(detail))
 }
 
@@ -236,7 +239,8 @@ fn plan_lease(
     Ok(Some(if is_opened { to_every_site(hub, step) } else { step }))
 }
 
-/// What is to hold of a lease. A file says lists as a whole and times as such: it is to mean the same tomorrow.
+/// Computes the desired policy. Specifications use whole lists and absolute times, so reapplying is
+/// idempotent.
 fn policy(
     layout: &Layout,
     before: &LeasePolicy,
@@ -276,7 +280,7 @@ fn policy(
     policy.flaw().map(invalid).map_or(Ok(policy), Err)
 }
 
-/// What was written of a lease, in one line.
+/// Formats the specified lease fields on one line.
 fn describe_lease(wanted: &LeaseSpec) -> String {
     let all = serde_json::json!(wanted);
     let specified =
@@ -293,7 +297,7 @@ fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
     (node.capacity != capacity).then(|| step(("set-capacity", &node.name), detail, None, set))
 }
 
-/// With the verb that leads to it.
+/// The node state and the verb of the step that sets it.
 fn state_of(wanted: NodeSpecState) -> (NodeState, &'static str) {
     match wanted {
         NodeSpecState::Active => (NodeState::Active, "resume-node"),
@@ -320,14 +324,17 @@ fn plan_settings(charter: &ClusterSettings, wanted: &Specification) -> Option<St
     let was_locked = charter.lock() == Lock::Locked;
     let is_locked = wanted.locked.unwrap_or(was_locked);
     let needs_approval = wanted.two_person_approval.unwrap_or(charter.needs_approval);
-    // A broken lock is mended or taken off, whichever is wanted.
+    // A specification that sets `locked` either way clears a broken lock.
     let clears_broken_lock = charter.lock() == Lock::Broken && wanted.locked.is_some();
     if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !clears_broken_lock {
         return None;
     }
     let dangers = [
-        (was_locked && !is_locked, "whoever may change task hubs and nodes does so without a plan"),
-        (charter.needs_approval && !needs_approval, "one person alone can do what cannot be undone"),
+        (was_locked && !is_locked, "operators can change task hubs and nodes without a plan"),
+        (
+            charter.needs_approval && !needs_approval,
+            "irreversible operations no longer need two-person approval",
+        ),
     ];
     let dangers: Vec<&str> = dangers.into_iter().filter(|(is, _)| *is).map(|(_, danger)| danger).collect();
     let danger = (!dangers.is_empty()).then(|| dangers.join("; "));

@@ -14,19 +14,19 @@ use crate::node::layout::Layout;
 
 type Group = (HubId, PartitionId);
 
-/// Stands for the node of a voter that is placed no more. No node has this number.
+/// Placeholder node for a voter that is no longer placed. No real node has this ID.
 const UNKNOWN_NODE: NodeId = NodeId(0);
 
-/// How a group lacks a majority.
+/// How certain it is that a Raft group has lost quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuorumLoss {
-    /// Unless voters live that are placed no more.
+    /// It has quorum only if voters that are no longer placed are alive.
     Possible,
-    /// Even if they do.
+    /// It has no quorum even with those voters.
     Certain,
 }
 
-/// Each set of a group's voters of which it needs a majority; where nobody says who votes, all that are placed.
+/// The voter sets that each need a quorum. If the voters are unknown, assumes all placed replicas.
 fn voter_sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> {
     let group = (placement.hub, placement.partition);
     let located = |voter: &u64| {
@@ -42,7 +42,8 @@ fn voter_sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> 
         (None, Some(voters)) => vec![of(voters.as_slice())],
         (None, None) => vec![placement.clone()],
     };
-    // Nodes serve while most of the seeds let them, and a node is one as soon as the catalog is placed on it.
+    // Node leases need a quorum of seed nodes, and a node is a seed node as soon as the catalog is placed on
+    // it.
     let is_placed = |set: &PlacementView| {
         set.replicas.len() == placement.replicas.len()
             && set.replicas.iter().all(|it| it.node != UNKNOWN_NODE)
@@ -53,7 +54,7 @@ fn voter_sets(layout: &Layout, placement: &PlacementView) -> Vec<PlacementView> 
     voter_sets
 }
 
-/// The replicas that vote, with one that does until another has taken its place.
+/// The voting replicas, including an outgoing one whose replacement is not yet a voter.
 pub fn with_leaving(layout: &Layout) -> Vec<PlacementView> {
     let mut placements = voting(layout);
     for (now, placed) in placements.iter_mut().zip(&layout.placements) {
@@ -64,8 +65,8 @@ pub fn with_leaving(layout: &Layout) -> Vec<PlacementView> {
     placements
 }
 
-/// A voter that is placed no more, taken to be on the node that its partition has left last. `None` also where a node
-/// is silent on which it may be.
+/// An outgoing voter, assumed to be on the node that the partition left last. `None` if any node it might be
+/// on is unresponsive.
 fn leaving(layout: &Layout, placement: &PlacementView) -> Option<ReplicaView> {
     let mut nodes = placement.replicas.iter().map(|it| it.node).chain(placement.left.iter().copied());
     if nodes.any(|node| layout.absent.is_silent(node)) {
@@ -76,7 +77,7 @@ fn leaving(layout: &Layout, placement: &PlacementView) -> Option<ReplicaView> {
     Some(ReplicaView { replica: *replica, node: *placement.left.first()? })
 }
 
-/// The groups that lack a majority now, of those whose voters are not one set of placed replicas.
+/// Finds groups that lack quorum during a membership change.
 pub fn quorum_losses(layout: &Layout) -> BTreeMap<Group, QuorumLoss> {
     let mut changing: Vec<PlacementView> = Vec::new();
     for placement in &layout.placements {
@@ -101,14 +102,14 @@ fn unavailable_nodes(layout: &Layout) -> BTreeSet<NodeId> {
     layout.absent.nodes.keys().copied().chain([UNKNOWN_NODE]).collect()
 }
 
-/// What the layout survives. A loss does only if it leaves each set of voters a majority of replicas that are placed.
+/// Computes fault tolerance. A loss is tolerated only if every voter set keeps a quorum of placed replicas.
 pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
     let (mut down, lacks) = (unavailable_nodes(layout), quorum_losses(layout));
-    // A replica whose log finds no room acknowledges nothing.
+    // A replica on a full disk acknowledges nothing.
     down.extend(&layout.absent.full);
     let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| voter_sets(layout, it)).collect();
     let of_sets = outlook(&layout.nodes, &layout.hubs, &needed, &down);
-    // Replicas and the room for them are counted here, where none is in two sets.
+    // Count replicas and capacity separately, so that none is counted in two sets.
     let mut seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
     for group in &mut seen.groups {
         if lacks.get(&(group.hub, group.partition)) == Some(&QuorumLoss::Certain) {
@@ -116,7 +117,7 @@ pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
         }
     }
     for (level, judged) in seen.levels.iter_mut().zip(of_sets.levels) {
-        // A voter that cannot be done without may be in any domain.
+        // An indispensable voter on an unknown node could be in any domain.
         for (loss, fatal) in level.domains.iter_mut().zip(judged.domains) {
             let stops: BTreeSet<Group> = fatal.stops.into_iter().chain(lacks.keys().copied()).collect();
             loss.stops = stops.into_iter().collect();
@@ -126,7 +127,7 @@ pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
     }
     seen
 }
-/// Placements without the replicas that do not vote yet, as far as that is known: they save nothing.
+/// Placements without known learners, which add no fault tolerance.
 pub fn voting(layout: &Layout) -> Vec<PlacementView> {
     let mut placements = layout.placements.clone();
     for placement in &mut placements {

@@ -30,28 +30,28 @@ pub fn plan_rebuild(layout: &Layout, hub: &str, number: u32, on: &str) -> Result
     let (view, placement) = settled(layout, hub, number)?;
     let node = find_node(layout, on)?;
     let replica = placement.replicas.iter().find(|replica| replica.node == node.id);
-    let replica =
-        replica.ok_or_else(|| ReplicaChangeRejected(format!("{} has no replica of it", node.name)))?;
+    let replica = replica
+        .ok_or_else(|| ReplicaChangeRejected(format!("{} has no replica of this partition", node.name)))?;
     if view.placement.keeps_off(&node.fault_domain).is_some() || node.capacity == Some(0) {
         return Err(ReplicaChangeRejected(format!(
-            "{} may get no new one; this one leaves when another node can take it",
+            "{} cannot accept a new replica; the current one moves when another node can take it",
             node.name
         )));
     }
     let few =
-        || ReplicaChangeRejected("fewer than two other replicas would be left to make it from".to_owned());
+        || ReplicaChangeRejected("fewer than two other replicas would remain to rebuild from".to_owned());
     let command = without(placement, replica.replica).ok_or_else(few)?;
     let heard = command.nodes.iter().filter(|node| layout.absent.bars(NodeId(**node)).is_none()).count();
     if heard * 2 <= command.nodes.len() {
         return Err(ReplicaChangeRejected(format!(
-            "it is needed: only {heard} of the {} others are heard and have room",
+            "the replica is needed for quorum: only {heard} of the {} others are reachable and have free space",
             command.nodes.len()
         )));
     }
     Ok(command)
 }
 
-/// A partition whose replicas are those that it is to have: one change comes after the other.
+/// Finds a partition and checks that no membership change is in progress.
 fn settled<'a>(
     layout: &'a Layout,
     name: &str,
@@ -62,15 +62,15 @@ fn settled<'a>(
     let placement = layout.placement(hub.id, PartitionId(number)).ok_or_else(none)?;
     let placed: Vec<u64> = placement.replicas.iter().map(|replica| replica.replica).collect();
     match layout.voters.get(&(hub.id, placement.partition)) {
-        None => Err(ReplicaChangeRejected("nobody leads it".to_owned())),
+        None => Err(ReplicaChangeRejected("the partition has no leader".to_owned())),
         Some(voters) if voters.len() != placed.len() || !voters.iter().all(|it| placed.contains(it)) => {
-            Err(ReplicaChangeRejected("its replicas are changing already".to_owned()))
+            Err(ReplicaChangeRejected("a membership change is already in progress".to_owned()))
         }
         Some(_) => Ok((hub, placement)),
     }
 }
 
-/// The nodes of a partition with another one among them, or why not.
+/// The partition's nodes after adding `node` and removing `gone`, or why that is unsafe.
 fn nodes_after_add(
     layout: &Layout,
     (hub, placement): (&HubView, &PlacementView),
@@ -80,7 +80,7 @@ fn nodes_after_add(
     let has = |node: &NodeView| placement.replicas.iter().any(|replica| replica.node == node.id);
     let name = &node.name;
     if has(node) {
-        return Err(format!("{name} has a replica of it"));
+        return Err(format!("{name} already has a replica of this partition"));
     }
     if node.state != NodeState::Active {
         return Err(format!("{name} is draining"));
@@ -89,7 +89,7 @@ fn nodes_after_add(
         return Err(format!("the log of {name} has failed or stalled"));
     }
     if layout.absent.nodes.contains_key(&node.id) {
-        return Err(format!("no node hears {name}"));
+        return Err(format!("{name} is unreachable"));
     }
     if layout.absent.full.contains(&node.id) {
         return Err(format!("the disk of {name} is full"));
@@ -98,11 +98,11 @@ fn nodes_after_add(
         return Err(format!("{name} is {why}"));
     }
     match gone {
-        Some(gone) if !has(gone) => return Err(format!("{} has no replica of it", gone.name)),
+        Some(gone) if !has(gone) => return Err(format!("{} has no replica of this partition", gone.name)),
         None if placement.replicas.len() >= usize::try_from(hub.replicas_target).unwrap_or(usize::MAX) => {
             let count = placement.replicas.len();
             return Err(format!(
-                "it has {count} replicas, as many as its task hub wants: say which one goes"
+                "the partition already has its target of {count} replicas; name the one to replace"
             ));
         }
         Some(_) | None => {}
@@ -110,20 +110,22 @@ fn nodes_after_add(
     let before: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
     let stay = before.iter().copied().filter(|id| gone.is_none_or(|gone| gone.id != *id));
     let after: Vec<NodeId> = stay.chain([node.id]).collect();
-    // The catalog refuses it too, but a dry run does not ask it.
+    // The catalog checks this too, but a dry run never reaches it.
     let witnesses = layout.nodes.iter().filter(|it| it.witness && after.contains(&it.id)).count();
     if witnesses > 1 || witnesses == after.len() {
-        return Err(format!("{name} is a witness: a partition has at most one, beside replicas with state"));
+        return Err(format!(
+            "{name} is a witness: a partition can have at most one, and needs a full replica"
+        ));
     }
     let told = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Requirements::of(hub));
     let known = told(&before);
     match told(&after).into_iter().find(|warning| !known.iter().any(|old| is_no_worse(warning, old))) {
-        Some(weaker) => Err(format!("it would survive less: {weaker}")),
+        Some(weaker) => Err(format!("fault tolerance would drop: {weaker}")),
         None => Ok(after.into_iter().map(|node| node.0).collect()),
     }
 }
 
-/// Whether a warning is about what an older one was about, and says nothing worse of it.
+/// Whether `new` concerns the same condition as `old` and is no more severe.
 fn is_no_worse(new: &Warning, old: &Warning) -> bool {
     match (new, old) {
         (Warning::FewReplicas { placed, .. }, Warning::FewReplicas { placed: before, .. }) => {
@@ -152,16 +154,19 @@ pub fn cannot_lead(
         let names =
             placement.replicas.iter().filter_map(|replica| Some(layout.node(replica.node)?.name.as_str()));
         let names: Vec<&str> = names.collect();
-        return Some(format!("{name} has no replica of it; these have: {}", names.join(", ")));
+        return Some(format!(
+            "{name} has no replica of this partition; its replicas are on: {}",
+            names.join(", ")
+        ));
     }
     if node.witness {
-        return Some(format!("{name} is a witness: it has the log of task hubs, and nothing of their state"));
+        return Some(format!("{name} is a witness: it stores only the log and cannot lead"));
     }
     if node.state != NodeState::Active {
         return Some(format!("{name} is draining"));
     }
     if layout.absent.is_silent(node.id) {
-        return Some(format!("{name} is silent"));
+        return Some(format!("{name} is unresponsive"));
     }
     let one_site = lease.policy.ownership() == Ownership::OneSite;
     let is_elsewhere = one_site && !at_site(node.id) && placement.replicas.iter().any(|it| at_site(it.node));

@@ -14,7 +14,7 @@ use super::lookup::{describe_hub, hub_name};
 use super::quorum::fault_tolerance;
 use crate::node::layout::Layout;
 
-/// Moves, and replicas that cannot move, that are named.
+/// Maximum number of moves, and of blocked replicas, in the report.
 const NAMED_MAX: usize = 100;
 
 /// Reports which failures the layout tolerates and which replicas move next.
@@ -37,8 +37,7 @@ pub fn plan(layout: &Layout) -> ClusterPlan {
     }
 }
 
-/// Hubs that may survive less than [`voting`] says: the leader of a partition does not tell who votes, or it counts
-/// on other majorities than those of replicas that are placed.
+/// Hubs whose tolerance may be overstated, because their voters are unknown or changing.
 fn unsure(layout: &Layout) -> BTreeSet<HubId> {
     let is_sure = |placement: &PlacementView| {
         let group = (placement.hub, placement.partition);
@@ -51,7 +50,7 @@ fn unsure(layout: &Layout) -> BTreeSet<HubId> {
 
 fn uncertainty_warning(layout: &Layout, hub: HubId) -> String {
     let who = describe_hub(hub_name(layout, hub));
-    format!("{who}: who votes is changing or not known, so a loss that counts as survived may stop it")
+    format!("{who}: voters are changing or unknown, so fault tolerance may be lower than shown")
 }
 
 fn level(seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
@@ -72,7 +71,7 @@ fn level(seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
     }
 }
 
-/// For each hub the partition that is nearest to its end.
+/// The tolerance of each hub's weakest partition.
 fn hub_tolerances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubId>) -> Vec<HubTolerance> {
     let mut nearest: BTreeMap<HubId, (usize, usize)> = BTreeMap::new();
     for GroupTolerance { hub, replicas, losses, .. } in &seen.groups {
@@ -80,7 +79,7 @@ fn hub_tolerances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubI
         let entry = nearest.entry(*hub).or_insert((*replicas, losses));
         *entry = (entry.0.min(*replicas), entry.1.min(losses));
     }
-    // Without most of the nodes that hold the catalog no node serves.
+    // No node serves without a quorum of seed nodes.
     let seeds = nearest.get(&HubId(0)).map_or(usize::MAX, |(_, losses)| *losses);
     let mut hub_tolerances: Vec<HubTolerance> = nearest
         .into_iter()
@@ -94,10 +93,10 @@ fn hub_tolerances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubI
     hub_tolerances
 }
 
-/// What hubs want and do not have, each said once.
+/// Unmet placement goals, deduplicated across partitions.
 fn unmet_goals(layout: &Layout) -> Vec<String> {
     if layout.nodes.is_empty() {
-        return vec!["this node is in no cluster: while it is down, nothing goes on".to_owned()];
+        return vec!["single-node deployment: all work stops while this node is down".to_owned()];
     }
     let mut told: BTreeMap<String, usize> = BTreeMap::new();
     for placement in &layout.placements {

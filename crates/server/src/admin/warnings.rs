@@ -17,11 +17,11 @@ use crate::node::queued::Queued;
 use crate::node::{Hub, Node};
 use crate::observe::{codes, rfc3339};
 
-/// So long before its end a credential is worth a warning.
+/// How long before expiry a credential gets a warning.
 const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
-/// So often given back, work is worth a warning: once or twice is a worker that stops.
+/// Abandonments before a warning. One or two are normal when a worker stops.
 const ABANDONED_MIN: u32 = 3;
-/// Names of work that are warned of, for one hub and one reason. Callers make them up, and other warnings are to be seen.
+/// Maximum warnings per hub and cause. Callers choose work names and must not crowd out other warnings.
 const NAMES_MAX: usize = 10;
 
 /// A warning with the recommended action of its code.
@@ -29,26 +29,22 @@ pub fn warning(code: &codes::Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
 }
 
-/// What each trouble of a cluster stops, and what it does not.
+/// For each code, what is unavailable and what still works.
 const DEGRADED: [(&codes::Code, &str, &str); 3] = [
     (
         &codes::NOT_SERVING,
         "orchestrations that this node leads, and all calls to it",
-        "nodes that hear most of the seeds",
+        "nodes that can reach a quorum of seed nodes",
     ),
     (
         &codes::CATALOG_SILENT,
-        "changes of task hubs, nodes, leases and credentials; replacing lost replicas; failover to another site",
-        "orchestrations, while most of the seeds run",
+        "changes to task hubs, nodes, leases and credentials; replacing lost replicas; failover to another site",
+        "orchestrations, while a quorum of seed nodes is running",
     ),
-    (
-        &codes::PARTITION_LEADERLESS,
-        "instances of the partitions that the warning names",
-        "all other instances",
-    ),
+    (&codes::PARTITION_LEADERLESS, "instances in the partitions without a leader", "all other instances"),
 ];
 
-/// What does not work because of what is warned of.
+/// Derives the impact of the warnings.
 pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
     let is_told = |code: &codes::Code| warnings.iter().any(|warning| warning.code == code.id);
     let now = DEGRADED.into_iter().filter(|(code, ..)| is_told(code));
@@ -60,7 +56,7 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
     .collect()
 }
 
-/// What waits although it could be done: nobody takes it, or workers keep giving it back; and who came in vain.
+/// Warns about work without a worker, repeatedly abandoned work, and rejected workers.
 pub fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
     let untaken = largest(queues.collect(), |queue| queue.waiting, |queue| no_worker(hub.name(), queue));
@@ -80,30 +76,30 @@ pub fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
     untaken.into_iter().chain(returned).chain(refused).collect()
 }
 
-/// The warnings that are about most items. The last one counts the rest.
+/// Keeps the warnings with the most items. The last one counts the rest.
 fn largest<T>(mut all: Vec<T>, items: impl Fn(&T) -> usize, warn: impl Fn(&T) -> Warning) -> Vec<Warning> {
     all.sort_by_key(|work| Reverse(items(work)));
     let rest: usize = all.iter().skip(NAMES_MAX).map(items).sum();
     let mut shown: Vec<_> = all.iter().take(NAMES_MAX).map(warn).collect();
     if let Some(last) = shown.last_mut().filter(|_| rest > 0) {
-        last.detail = format!("{}; the same goes for {rest} more of other names or versions", last.detail);
+        last.detail = format!("{}; also affects {rest} more with other names or versions", last.detail);
     }
     shown
 }
 
 fn no_worker(hub: &str, queue: &Queue) -> Warning {
     let what = work_of(queue.waiting, queue.kind, &queue.name, &queue.version);
-    warning(&codes::NO_WORKER, format!("hub {hub}: no worker takes {what}"))
+    warning(&codes::NO_WORKER, format!("hub {hub}: no worker handles {what}"))
 }
 
 fn given_back(hub: &str, returned: &AbandonedItem) -> Warning {
     let AbandonedItem { kind, name, version, items, most } = returned;
     let what = work_of(*items, *kind, name, version);
-    let detail = format!("hub {hub}: workers gave back {what}, up to {most} times");
+    let detail = format!("hub {hub}: workers abandoned {what}, up to {most} times");
     warning(&codes::GIVEN_BACK, detail)
 }
 
-/// Errors that are reported of other nodes than `me`: behind a balancer nobody chooses which one he asks.
+/// Warns about errors on other nodes, since a caller behind a load balancer cannot choose the node.
 pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timestamp) -> Option<Warning> {
     let errors = reports.iter().filter(|report| report.health_at(now) == Health::Error);
     let mut named = errors.filter_map(|Report { about, .. }| {
@@ -114,46 +110,46 @@ pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timest
     let first = named.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
     let more = if named.next().is_some() { " and more" } else { "" };
     (!first.is_empty())
-        .then(|| warning(&codes::OTHERS_IN_ERROR, format!("errors are reported of {first}{more}")))
+        .then(|| warning(&codes::OTHERS_IN_ERROR, format!("errors are reported for {first}{more}")))
 }
 
-/// That instances of a hub are stuck, if any are.
+/// Warns about stuck instances.
 pub fn stuck(hub: &api::Hub) -> Option<Warning> {
     let count = hub.stuck.filter(|count| *count > 0)?;
     let (name, are) = (&hub.name, if count == 1 { "instance is" } else { "instances are" });
     let listed = format!("`outlast instance list --status stuck --hub {name}`");
-    Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
+    Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; see {listed}")))
 }
 
-/// That entities of a hub are stuck, if any are.
+/// Warns about stuck entities.
 pub fn stuck_entities(hub: &api::Hub) -> Option<Warning> {
     let count = hub.stuck_entities.filter(|count| *count > 0)?;
     let (name, are) = (&hub.name, if count == 1 { "entity is" } else { "entities are" });
     let listed = format!("`outlast entity list --stuck --hub {name}`");
-    Some(warning(&codes::ENTITY_STUCK, format!("hub {name}: {count} {are} stuck; {listed} says why")))
+    Some(warning(&codes::ENTITY_STUCK, format!("hub {name}: {count} {are} stuck; see {listed}")))
 }
 
-/// That locks of a hub would never be given back, if that was found.
+/// Warns about locks that will never be released.
 pub fn of_locks(hub: &api::Hub) -> Vec<Warning> {
     let told = locks::describe(hub.locks, &hub.name).into_iter();
     told.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
 }
 
-/// What is wrong with who owns a hub.
+/// Warns about a failed owner, `every_site` ownership and drained sites.
 pub fn of_ownership(hub: &str, lease: &Lease) -> Vec<Warning> {
     let unusual = if lease.is_every_sites() {
         Some(warning(&codes::OWNED_BY_EVERY_SITE, format!("hub {hub}")))
     } else {
-        let detail = || format!("hub {hub}: site {:?} owns it and is gone", lease.owner);
+        let detail = || format!("hub {hub}: owner site {:?} is down", lease.owner);
         lease.unowned_since.map(|_| warning(&codes::LEASE_UNOWNED, detail()))
     };
     let drained = &lease.policy.drained;
     let is_drained = (!drained.is_empty())
-        .then(|| warning(&codes::SITE_DRAINED, format!("hub {hub}: not to {}", drained.join(", "))));
+        .then(|| warning(&codes::SITE_DRAINED, format!("hub {hub}: drained sites: {}", drained.join(", "))));
     unusual.into_iter().chain(is_drained).collect()
 }
 
-/// Settings that are about no hub. While there is none at all, no other can have been meant.
+/// Warns about settings that name an unknown hub, once any hub exists.
 pub fn unknown_hubs(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
     let kept = config.hubs.retention.names().map(|name| ("hubs.retention".to_owned(), name));
     let fed = config.events.hubs.iter().map(|name| ("events.hubs".to_owned(), name));
@@ -163,7 +159,7 @@ pub fn unknown_hubs(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
     unknown.map(|(key, name)| warning(&codes::SETTING_NAMES_NO_HUB, format!("{key} names {name}"))).collect()
 }
 
-/// That the catalog does not answer; what is shown was heard then, or never since the node began.
+/// Warns that the catalog is unavailable. `heard_at` is the time of the cache, or zero if there is none.
 pub fn catalog_unavailable(heard_at: Duration) -> Warning {
     let detail = match heard_at {
         Duration::ZERO => "no hub is known yet".to_owned(),
@@ -172,55 +168,55 @@ pub fn catalog_unavailable(heard_at: Duration) -> Warning {
     warning(&codes::CATALOG_SILENT, detail)
 }
 
-/// That the others have taken a node out of the cluster, if they say so.
+/// Warns if peers report that this node was removed.
 pub fn removed(node: &Node) -> Option<Warning> {
-    let detail = || "the other nodes say that it is this one, and do not speak with it".to_owned();
+    let detail = || "peers report that this node was removed and reject its connections".to_owned();
     node.gateway().is_removed().then(|| warning(&codes::PEER_REMOVED, detail()))
 }
 
-/// That replicas of a node are in doubt, if they are: it lasts only where nobody is elected, and may be why.
+/// Warns about recovering replicas. The state persists only without a leader, and may be the cause.
 pub fn in_doubt(node: &Node) -> Option<Warning> {
     let count = node.metrics().partitions.in_doubt.get();
-    let detail = || format!("{count} replicas of this node are in doubt: their votes count for less");
+    let detail = || format!("{count} replicas on this node are recovering: their votes need a larger quorum");
     (count > 0).then(|| warning(&codes::REPLICA_IN_DOUBT, detail()))
 }
 
-/// That a credential ends soon. One that was made for a short time is meant to.
+/// Warns about a credential that expires soon, unless it was created short-lived.
 pub fn ending(credential: &CredentialView, now: Timestamp) -> Option<Warning> {
     let expires = credential.expires.filter(|expires| *expires > now)?;
     let left = expires.since(now);
     let is_short = expires < credential.created.plus(2 * ENDS_SOON);
-    let detail = format!("{} ends in {}", credential.name, span(left));
+    let detail = format!("{} expires in {}", credential.name, span(left));
     (left < ENDS_SOON && !is_short).then(|| warning(&codes::CREDENTIAL_ENDS, detail))
 }
 
-/// That one fault domain has all of a hub, if that is known to be so.
+/// Warns if all nodes share one domain of the level that the hub should survive.
 pub fn one_domain(hub: &HubView, nodes: &[NodeView]) -> Option<Warning> {
     let level = all_in_one(nodes, hub.survive).filter(|_| hub.deleted.is_none())?;
     Some(warning(&codes::ONE_DOMAIN, format!("hub {}: all nodes are in one {level}", hub.name)))
 }
 
-/// That a node serves nobody, if that is so.
+/// Warns if the node has lost its node lease.
 pub fn not_serving(node: &Node) -> Option<Warning> {
     (!node.serves()).then(|| without_seeds(&node.seeds_missing()))
 }
 
 fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
     let detail = match seeds {
-        0 => "it does not know its seeds yet".to_owned(),
-        seeds => format!("of {seeds} seeds these are missing: {}", missing.join(", ")),
+        0 => "the seed nodes are not known yet".to_owned(),
+        seeds => format!("of {seeds} seed nodes, these are unreachable: {}", missing.join(", ")),
     };
     warning(&codes::NOT_SERVING, detail)
 }
 
-/// That a node's clock is wrong, if it is.
+/// Warns about clock skew.
 pub fn clock_wrong(node: &Node) -> Option<Warning> {
     let (by, ahead) = node.clock_error()?;
     let way = if ahead { "ahead of" } else { "behind" };
-    Some(warning(&codes::CLOCK_WRONG, format!("it is {} {way} that of most seeds", span(by))))
+    Some(warning(&codes::CLOCK_WRONG, format!("the clock is {} {way} that of most seed nodes", span(by))))
 }
 
-/// What is slow of a node.
+/// Warns about a slow disk or slow links.
 pub fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Iterator<Item = Warning> {
     let disk = absent.slow.get(id).map(|_| warning(&codes::SYNC_SLOW, format!("the disk of {name} is slow")));
     let links = absent
@@ -230,17 +226,19 @@ pub fn slow(NodeView { id, name, .. }: &NodeView, absent: &Absent) -> impl Itera
     disk.into_iter().chain(links)
 }
 
-/// A node that nobody hears, if it is one.
+/// Warns about an unresponsive node.
 pub fn silent(node: &NodeView, absent: &Absent) -> Option<Warning> {
     let Absence { since, replaced_at } = absent.nodes.get(&node.id)?;
     let then = match replaced_at {
-        None => "its replicas stay, because half of all nodes or more are silent".to_owned(),
-        Some(at) if *at <= absent.at => {
-            "others take the place of its replicas where a node is left for them".to_owned()
+        None => {
+            "its replicas are not replaced, because at least half of all nodes are unresponsive".to_owned()
         }
-        Some(at) => format!("its replicas are replaced in {}", span(*at - absent.at)),
+        Some(at) if *at <= absent.at => {
+            "its replicas are being replaced where another node is available".to_owned()
+        }
+        Some(at) => format!("its replicas will be replaced in {}", span(*at - absent.at)),
     };
-    let how = if absent.failed.contains(&node.id) { "without a working disk" } else { "silent" };
+    let how = if absent.failed.contains(&node.id) { "without a working disk" } else { "unresponsive" };
     let detail = format!("{} {how} for {}, {then}", node.name, span(absent.at - *since));
     Some(warning(&codes::NODE_SILENT, detail))
 }
@@ -267,11 +265,16 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
     format!("{count} {what} {name:?}{version}")
 }
 
-/// What somebody has to know of a node's queue.
+/// Warns about a broken write queue and queued writes with an unknown outcome.
 pub fn of_queue(queued: &Queued) -> Vec<Warning> {
     let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
     let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
-    let told = || warning(&codes::QUEUED_UNDECIDED, format!("on this node: {}", numbers.join(", ")));
+    let told = || {
+        warning(
+            &codes::QUEUED_UNDECIDED,
+            format!("queued writes with an unknown outcome on this node: {}", numbers.join(", ")),
+        )
+    };
     broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
 }
 
@@ -295,7 +298,7 @@ mod tests {
         assert_eq!(told(NAMES_MAX)[NAMES_MAX - 1].detail, "1");
         let many = told(NAMES_MAX + 3);
         assert_eq!(many.len(), NAMES_MAX);
-        assert_eq!(many[NAMES_MAX - 1].detail, "4; the same goes for 6 more of other names or versions");
+        assert_eq!(many[NAMES_MAX - 1].detail, "4; also affects 6 more with other names or versions");
     }
 
     #[test]
@@ -315,9 +318,9 @@ mod tests {
         assert_eq!(catalog_unavailable(Duration::ZERO).detail, "no hub is known yet");
         let heard = catalog_unavailable(Duration::from_secs(1_700_000_000)).detail;
         assert_eq!(heard, "hubs are shown as of 2023-11-14T22:13:20.000Z");
-        assert_eq!(without_seeds(&(vec![], 0)).detail, "it does not know its seeds yet");
+        assert_eq!(without_seeds(&(vec![], 0)).detail, "the seed nodes are not known yet");
         let missing = vec!["n2".to_owned(), "n3".to_owned()];
-        assert_eq!(without_seeds(&(missing, 3)).detail, "of 3 seeds these are missing: n2, n3");
+        assert_eq!(without_seeds(&(missing, 3)).detail, "of 3 seed nodes, these are unreachable: n2, n3");
     }
 
     #[test]
@@ -334,7 +337,7 @@ mod tests {
         };
         assert_eq!(ending(&made_for(90), day(75)), None);
         let told = ending(&made_for(90), day(80)).expect("it is soon");
-        assert_eq!((told.code.as_str(), told.detail.as_str()), ("OL-4023", "shop ends in 10 days"));
+        assert_eq!((told.code.as_str(), told.detail.as_str()), ("OL-4023", "shop expires in 10 days"));
         assert_eq!((ending(&made_for(90), day(91)), ending(&made_for(1), day(0))), (None, None));
     }
 
@@ -350,12 +353,19 @@ mod tests {
             assert_eq!(warnings.len(), 1);
             warnings[0].detail.clone()
         };
-        assert_eq!(told(Some(minutes(17))), "n2 silent for 3 min, its replicas are replaced in 7 min");
+        assert_eq!(
+            told(Some(minutes(17))),
+            "n2 unresponsive for 3 min, its replicas will be replaced in 7 min"
+        );
         assert_eq!(
             told(Some(minutes(9))),
-            "n2 silent for 3 min, others take the place of its replicas where a node is left for them"
+            "n2 unresponsive for 3 min, its replicas are being replaced where another node is available"
         );
-        assert!(told(None).ends_with("its replicas stay, because half of all nodes or more are silent"));
+        assert!(
+            told(None).ends_with(
+                "its replicas are not replaced, because at least half of all nodes are unresponsive"
+            )
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! How many replicas a task hub has, where they may be, and how much a node may hold: shapes and handlers.
+//! Handlers for placement constraints, replica counts and node capacity.
 //!
-//! Not here: moving replicas because of it, which the node that leads the catalog does by itself.
+//! They only update the catalog. The catalog leader then moves replicas.
 
 use api::{ClusterNode, Hub, HubPlacement, HubReplication, NodeCapacity, PlacementQuery};
 use axum::Json as JsonBody;
@@ -33,8 +33,16 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// Says where a task hub's replicas may be from now on; those that are elsewhere move.
-#[utoipa::path(put, path = "/api/v1/hubs/{hub}/placement", tag = "cluster", operation_id = "placeHub", params(("hub" = String, Path), PlacementQuery), request_body = HubPlacement, responses((status = 200, body = Hub)))]
+/// Sets a task hub's placement constraints.
+///
+/// Replicas that violate them move.
+#[utoipa::path(
+    put, path = "/api/v1/hubs/{hub}/placement",
+    tag = "cluster", operation_id = "placeHub",
+    params(("hub" = String, Path), PlacementQuery),
+    request_body = HubPlacement,
+    responses((status = 200, body = Hub))
+)]
 async fn place(
     State(app): State<App>,
     HubPath(name): HubPath,
@@ -66,8 +74,16 @@ fn not_changed(refusal: Refusal) -> Problem {
     Problem::new(code, refusal.to_string())
 }
 
-/// Says how many replicas a task hub is to have from now on, and what it is to survive; they come and go while it works.
-#[utoipa::path(put, path = "/api/v1/hubs/{hub}/replication", tag = "cluster", operation_id = "replicateHub", params(("hub" = String, Path), PlacementQuery), request_body = HubReplication, responses((status = 200, body = Hub)))]
+/// Sets a task hub's replica count and failure level.
+///
+/// The hub stays online.
+#[utoipa::path(
+    put, path = "/api/v1/hubs/{hub}/replication",
+    tag = "cluster", operation_id = "replicateHub",
+    params(("hub" = String, Path), PlacementQuery),
+    request_body = HubReplication,
+    responses((status = 200, body = Hub))
+)]
 async fn replicate(
     State(app): State<App>,
     HubPath(name): HubPath,
@@ -83,7 +99,7 @@ async fn replicate(
             return Err(AdminError::PlacementRejected(why).into());
         }
         check_unlocked(&layout)?;
-        // What was not named is sent as it was read, and would undo what another has changed since.
+        // Omitted fields are sent as they were read. The version keeps them from undoing a concurrent change.
         let command = SetReplication { version: Some(layout.charter.version), ..(&after).into() };
         let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };
         if done != Err(Refusal::PlanOutdated) {
@@ -93,9 +109,16 @@ async fn replicate(
     Err(not_changed(Refusal::PlanOutdated))
 }
 
-/// Says how many replicas a node may hold. It gets none beyond that, and gives away what it has too many wherever
-/// no partition survives less for it.
-#[utoipa::path(put, path = "/api/v1/nodes/{node}/capacity", tag = "cluster", operation_id = "limitNode", params(("node" = String, Path)), request_body = NodeCapacity, responses((status = 200, body = ClusterNode)))]
+/// Sets a node's replica limit.
+///
+/// Excess replicas move away unless that reduces fault tolerance.
+#[utoipa::path(
+    put, path = "/api/v1/nodes/{node}/capacity",
+    tag = "cluster", operation_id = "limitNode",
+    params(("node" = String, Path)),
+    request_body = NodeCapacity,
+    responses((status = 200, body = ClusterNode))
+)]
 async fn limit(
     State(app): State<App>,
     NodePath(node): NodePath,

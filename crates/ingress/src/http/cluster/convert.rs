@@ -1,6 +1,4 @@
-//! Shapes of the API made from the catalog's views.
-//!
-//! Not here: asking the catalog (`server::node`), and the arithmetic (`engine::catalog::placement`).
+//! Converts nodes and placements to API types.
 
 use std::time::Duration;
 
@@ -63,7 +61,7 @@ pub(super) fn partition(view: &PlacementView, layout: &Layout) -> Partition {
     }
 }
 
-/// What came of a change of a node.
+/// Interprets the catalog's reply to a node command.
 pub(super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
     let refusal = match reply {
         Reply::Node(node) => return Ok(node),
@@ -74,7 +72,7 @@ pub(super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
         | Reply::Placement(_)
         | Reply::Lease(_)
         | Reply::Noted => {
-            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog answered something else"));
+            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog returned an unexpected reply"));
         }
     };
     let code = match refusal {

@@ -1,7 +1,4 @@
-//! Health in the API: how the cluster and each of its parts is, and what watchdogs say of them.
-//!
-//! Not here: the verdict (`engine::catalog::health`). Where reports cannot be read the answer is an error, never
-//! "nothing is known against it": whoever waits for health before the next step is to wait.
+//! Handlers for cluster health and watchdog reports. `server::admin::health` evaluates them.
 
 use api::{ClusterHealth, HealthQuery, HealthReportQuery, HealthState, NewHealthReport};
 use axum::Json as JsonBody;
@@ -25,7 +22,7 @@ use crate::http::route_table::{Route, declare_routes};
 
 fn parse_tolerances(query: &HealthQuery) -> Result<Policy, Problem> {
     if query.unhealthy_nodes.max(query.unhealthy_hubs).max(query.unhealthy_partitions) > 100 {
-        return Err(Problem::new(&codes::PARAMETER_INVALID, "a percentage is 0 to 100"));
+        return Err(Problem::new(&codes::PARAMETER_INVALID, "a percentage must be 0 to 100"));
     }
     Ok(Policy {
         warning_is_error: query.warning_is_error,
@@ -43,8 +40,15 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// How the cluster, its nodes, task hubs and partitions are. Any node answers, with a majority or without.
-#[utoipa::path(get, path = "/api/v1/health", tag = "cluster", operation_id = "showHealth", params(HealthQuery), responses((status = 200, body = ClusterHealth)))]
+/// Returns the health of the cluster and its components.
+///
+/// Any node responds, even without quorum.
+#[utoipa::path(
+    get, path = "/api/v1/health",
+    tag = "cluster", operation_id = "showHealth",
+    params(HealthQuery),
+    responses((status = 200, body = ClusterHealth))
+)]
 async fn show(
     State(app): State<App>,
     Params(policy): Params<HealthQuery>,
@@ -73,12 +77,13 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
     if source.eq_ignore_ascii_case(SOURCE_OWN) {
         return Err(Problem::new(
             &codes::REPORT_REFUSED,
-            format!("only the cluster reports as {SOURCE_OWN:?}"),
+            format!("the source {SOURCE_OWN:?} is reserved for the cluster"),
         ));
     }
     let none = || {
-        let told =
-            format!("{subject:?} is none of cluster, catalog, node/NAME, hub/NAME, hub/NAME/PARTITION");
+        let told = format!(
+            "subject {subject:?} must be one of cluster, catalog, node/NAME, hub/NAME, hub/NAME/PARTITION"
+        );
         Problem::new(&codes::REPORT_NOT_FOUND, told)
     };
     let kind = match subject.split('/').collect::<Vec<_>>()[..] {
@@ -94,8 +99,16 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
     Ok(About { subject: kind.into(), source, property })
 }
 
-/// Says how something is, in place of what the same source said of the same property before.
-#[utoipa::path(put, path = "/api/v1/health/report", tag = "cluster", operation_id = "reportHealth", params(HealthReportQuery), request_body = NewHealthReport, responses((status = 204, description = "Taken")))]
+/// Stores a health report.
+///
+/// It replaces the report with the same subject, source and property.
+#[utoipa::path(
+    put, path = "/api/v1/health/report",
+    tag = "cluster", operation_id = "reportHealth",
+    params(HealthReportQuery),
+    request_body = NewHealthReport,
+    responses((status = 204, description = "Stored"))
+)]
 async fn report(
     State(app): State<App>,
     Params(name): Params<HealthReportQuery>,
@@ -119,8 +132,13 @@ async fn report(
     change(&app, Command::ReportHealth(report)).await
 }
 
-/// Takes a report back, such as that of a watchdog that is no more.
-#[utoipa::path(delete, path = "/api/v1/health/report", tag = "cluster", operation_id = "withdrawReport", params(HealthReportQuery), responses((status = 204, description = "Withdrawn")))]
+/// Withdraws a health report.
+#[utoipa::path(
+    delete, path = "/api/v1/health/report",
+    tag = "cluster", operation_id = "withdrawReport",
+    params(HealthReportQuery),
+    responses((status = 204, description = "Withdrawn"))
+)]
 async fn withdraw(
     State(app): State<App>,
     Params(name): Params<HealthReportQuery>,

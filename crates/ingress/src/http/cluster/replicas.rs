@@ -1,7 +1,7 @@
-//! The handlers that put a partition's replicas elsewhere because a person wants it.
+//! Handlers for manual replica changes.
 //!
-//! They say to the catalog where replicas are to be. The partition's leader makes it so, and gives up no replica that
-//! is still needed. Not here: what is done without anybody asking (`server::node::cluster`), which may move them again.
+//! They update the desired placement. The partition leader changes membership and never drops a replica that
+//! is still needed. Automatic placement may move the replicas again.
 
 use api::{AddReplicaQuery, Partition, RebuildReplicaQuery};
 use axum::Json as JsonBody;
@@ -28,8 +28,15 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// Gives a partition a replica on a node, in the place of another where it has as many as its task hub wants.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/partitions/{partition}/add-replica", tag = "cluster", operation_id = "addReplica", params(("hub" = String, Path), ("partition" = u32, Path), AddReplicaQuery), responses((status = 200, body = Partition)))]
+/// Adds a replica to a partition.
+///
+/// At the target count, it must replace another.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/add-replica",
+    tag = "cluster", operation_id = "addReplica",
+    params(("hub" = String, Path), ("partition" = u32, Path), AddReplicaQuery),
+    responses((status = 200, body = Partition))
+)]
 async fn add(
     State(app): State<App>,
     PartitionPath(hub, number): PartitionPath,
@@ -37,14 +44,21 @@ async fn add(
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
-    // The catalog cannot tell this from the moves that the cluster makes by itself.
+    // Checked here because the catalog cannot distinguish this from an automatic move.
     check_unlocked(&layout)?;
     let command = replicas::plan_add(&layout, &hub, number, &on, instead_of.as_deref())?;
     place(app, (hub, number), command, dry_run).await
 }
 
-/// Gives up a replica, so that the partition gets a new one from the others, there or on another node.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/partitions/{partition}/rebuild", tag = "cluster", operation_id = "rebuildReplica", params(("hub" = String, Path), ("partition" = u32, Path), RebuildReplicaQuery), responses((status = 200, body = Partition)))]
+/// Rebuilds a replica from the others.
+///
+/// The new replica may be placed on a different node.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/rebuild",
+    tag = "cluster", operation_id = "rebuildReplica",
+    params(("hub" = String, Path), ("partition" = u32, Path), RebuildReplicaQuery),
+    responses((status = 200, body = Partition))
+)]
 async fn rebuild(
     State(app): State<App>,
     PartitionPath(hub, number): PartitionPath,

@@ -1,7 +1,7 @@
-//! Where something is: from a task hub, a partition or a name to the nodes that have it.
+//! Resolves a hub, partition or name to the nodes that host it.
 //!
-//! The answer is what this node routes by, so it costs the catalog nothing and comes without it too. Who finds it wrong
-//! says so, and only then is anybody asked. Not here: how leaders become known (`peers::routing`).
+//! The response comes from this node's routing state, so it adds no catalog load and works without the
+//! catalog. A caller that finds it stale sets `not_at` to force a refresh.
 
 use api::{ResolveQuery, ResolvedPartitions, SCHEMA};
 use axum::Json as JsonBody;
@@ -31,7 +31,7 @@ fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<Partit
     };
     meant.retain(|partition| query.partition.is_none_or(|number| partition.0 == number));
     if meant.is_empty() {
-        let told = format!("{:?} has no such partition, or the name is in another", hub.name);
+        let told = format!("{:?} has no such partition, or the name belongs to a different one", hub.name);
         return Err(Problem::new(&codes::PARTITION_NOT_FOUND, told));
     }
     Ok(meant)
@@ -43,8 +43,13 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// Says which nodes have a partition, or that of a name, and which of them leads it.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/resolve", tag = "cluster", operation_id = "resolve", params(("hub" = String, Path), ResolveQuery), responses((status = 200, body = ResolvedPartitions)))]
+/// Locates the replicas and leader of a partition or name.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/resolve",
+    tag = "cluster", operation_id = "resolve",
+    params(("hub" = String, Path), ResolveQuery),
+    responses((status = 200, body = ResolvedPartitions))
+)]
 async fn resolve(
     State(app): State<App>,
     HubPath(name): HubPath,
@@ -53,7 +58,7 @@ async fn resolve(
     app.allow(Action::Read, Resource::Hub(&name))?;
     let mut layout = match app.backend.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
         Some(layout) => layout,
-        // It may be new. That there is none, only the catalog can say.
+        // The hub may be new. Only the catalog can confirm that it does not exist.
         None => app.backend.layout().await?,
     };
     let hub = find_hub(&layout, &name)?;

@@ -1,6 +1,4 @@
-//! The handlers about nodes, placements and what the layout survives.
-//!
-//! Not here: shapes (`super`). A node is named by its number or its name; a number comes first.
+//! Handlers for nodes, partitions and the fault-tolerance report.
 
 use api::{
     ClusterNode, ClusterNodeList, ClusterPlan, DrainQuery, MoveLeaderQuery, Partition, PartitionList,
@@ -28,9 +26,9 @@ use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
 
-/// The edition from which on a drain names the version that it was judged at.
+/// First cluster version in which a drain is conditional on the catalog version it was checked at.
 const DRAIN_VERSION_SINCE: u32 = 3;
-/// How often a change is judged where others come in between.
+/// Attempts to check and apply a change that races with other changes.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 
 /// `{node}` of a path: a number or a name.
@@ -75,8 +73,12 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// All nodes of the cluster.
-#[utoipa::path(get, path = "/api/v1/nodes", tag = "cluster", operation_id = "listNodes", responses((status = 200, body = ClusterNodeList)))]
+/// Lists the nodes of the cluster.
+#[utoipa::path(
+    get, path = "/api/v1/nodes",
+    tag = "cluster", operation_id = "listNodes",
+    responses((status = 200, body = ClusterNodeList))
+)]
 async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
@@ -86,16 +88,28 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Probl
     Ok(JsonBody(ClusterNodeList { schema: SCHEMA, nodes, cached_at }))
 }
 
-/// A node of the cluster.
-#[utoipa::path(get, path = "/api/v1/nodes/{node}", tag = "cluster", operation_id = "showNode", params(("node" = String, Path)), responses((status = 200, body = ClusterNode)))]
+/// Returns a node by ID or name.
+#[utoipa::path(
+    get, path = "/api/v1/nodes/{node}",
+    tag = "cluster", operation_id = "showNode",
+    params(("node" = String, Path)),
+    responses((status = 200, body = ClusterNode))
+)]
 async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let layout = app.backend.layout().await?;
     Ok(JsonBody(convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements))))
 }
 
-/// Puts nothing more on a node and lets what it holds go elsewhere.
-#[utoipa::path(post, path = "/api/v1/nodes/{node}/drain", tag = "cluster", operation_id = "drainNode", params(("node" = String, Path), DrainQuery), responses((status = 200, body = ClusterNode)))]
+/// Drains a node.
+///
+/// It receives no new replicas and its existing ones move away.
+#[utoipa::path(
+    post, path = "/api/v1/nodes/{node}/drain",
+    tag = "cluster", operation_id = "drainNode",
+    params(("node" = String, Path), DrainQuery),
+    responses((status = 200, body = ClusterNode))
+)]
 async fn drain(
     State(app): State<App>,
     NodePath(node): NodePath,
@@ -105,7 +119,7 @@ async fn drain(
     for _ in 0..ATTEMPTS_MAX {
         let layout = app.backend.layout().await?;
         let found = find_node(&layout, &node)?;
-        // One that is draining was judged, insisted on or planned.
+        // A draining node was already checked, forced or planned.
         let is_draining = found.state == NodeState::Draining;
         if !is_draining {
             check_unlocked(&layout)?;
@@ -116,7 +130,7 @@ async fn drain(
         if draining.dry_run || is_draining {
             return Ok(JsonBody(convert::node(found, &layout, &loads(&layout.placements))));
         }
-        // Another node that is drained meanwhile may be the room that was counted on.
+        // A concurrent drain could take away the capacity that the check relied on.
         let is_judged = !draining.force && layout.charter.edition() >= DRAIN_VERSION_SINCE;
         let version = is_judged.then_some(layout.charter.version);
         let reply = set(&app, found.id, NodeState::Draining, version).await?;
@@ -128,11 +142,19 @@ async fn drain(
             )));
         }
     }
-    Err(Problem::new(&codes::NODE_CANNOT_DRAIN, "the cluster has changed each time that it was looked at"))
+    Err(Problem::new(
+        &codes::NODE_CANNOT_DRAIN,
+        "the cluster kept changing during the safety check; try again",
+    ))
 }
 
-/// Lets replicas be put on a node again.
-#[utoipa::path(post, path = "/api/v1/nodes/{node}/resume", tag = "cluster", operation_id = "resumeNode", params(("node" = String, Path)), responses((status = 200, body = ClusterNode)))]
+/// Lets a drained node accept replicas again.
+#[utoipa::path(
+    post, path = "/api/v1/nodes/{node}/resume",
+    tag = "cluster", operation_id = "resumeNode",
+    params(("node" = String, Path)),
+    responses((status = 200, body = ClusterNode))
+)]
 async fn resume(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
@@ -145,8 +167,15 @@ async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) ->
     app.backend.change_layout(audited(app.caller()?.name(), command)).await
 }
 
-/// Takes a node out of the cluster, for good, once nothing is on it and no partition counts on it.
-#[utoipa::path(delete, path = "/api/v1/nodes/{node}", tag = "cluster", operation_id = "removeNode", params(("node" = String, Path), RemoveNodeQuery), responses((status = 200, body = ClusterNode)))]
+/// Permanently removes a node.
+///
+/// It must host no replica and be no partition's voter.
+#[utoipa::path(
+    delete, path = "/api/v1/nodes/{node}",
+    tag = "cluster", operation_id = "removeNode",
+    params(("node" = String, Path), RemoveNodeQuery),
+    responses((status = 200, body = ClusterNode))
+)]
 async fn remove(
     State(app): State<App>,
     NodePath(node): NodePath,
@@ -161,8 +190,13 @@ async fn remove(
     Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
 }
 
-/// Where the replicas of a hub's partitions are to be.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/partitions", tag = "cluster", operation_id = "listPartitions", params(("hub" = String, Path)), responses((status = 200, body = PartitionList)))]
+/// Lists a task hub's partitions and their replicas.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/partitions",
+    tag = "cluster", operation_id = "listPartitions",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = PartitionList))
+)]
 async fn partitions(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -173,8 +207,13 @@ async fn partitions(
     Ok(JsonBody(PartitionList { schema: SCHEMA, hub, partitions, cached_at }))
 }
 
-/// Where the replicas of one partition are to be.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/partitions/{partition}", tag = "cluster", operation_id = "showPartition", params(("hub" = String, Path), ("partition" = u32, Path)), responses((status = 200, body = Partition)))]
+/// Returns a partition and its replicas.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/partitions/{partition}",
+    tag = "cluster", operation_id = "showPartition",
+    params(("hub" = String, Path), ("partition" = u32, Path)),
+    responses((status = 200, body = Partition))
+)]
 pub(super) async fn partition(
     State(app): State<App>,
     PartitionPath(hub, number): PartitionPath,
@@ -187,8 +226,15 @@ pub(super) async fn partition(
     })
 }
 
-/// Has another replica lead a partition, and keeps it there for ten minutes; then leaders are evened out as usual.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/partitions/{partition}/move-leader", tag = "cluster", operation_id = "moveLeader", params(("hub" = String, Path), ("partition" = u32, Path), MoveLeaderQuery), responses((status = 200, body = Partition)))]
+/// Transfers leadership of a partition.
+///
+/// Leader balancing resumes after ten minutes.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/partitions/{partition}/move-leader",
+    tag = "cluster", operation_id = "moveLeader",
+    params(("hub" = String, Path), ("partition" = u32, Path), MoveLeaderQuery),
+    responses((status = 200, body = Partition))
+)]
 async fn move_leader(
     State(app): State<App>,
     PartitionPath(hub, number): PartitionPath,
@@ -209,8 +255,7 @@ async fn move_leader(
     let outcome = if has_moved { "leader-moved" } else { "leader-stayed" };
     app.note(outcome, &hub, format!("partition {number}")).await.map_err(Problem::after_change)?;
     if !has_moved {
-        let why =
-            format!("{} does not take over: it lacks too much of the log, or does not answer", node.name);
+        let why = format!("{} did not become the leader: it is too far behind or unreachable", node.name);
         return Err(stays(why));
     }
     partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
@@ -222,8 +267,12 @@ fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
     Ok(placements.map(|placement| convert::partition(placement, layout)).collect())
 }
 
-/// Which failures the layout survives, and what would be changed next.
-#[utoipa::path(get, path = "/api/v1/cluster/plan", tag = "cluster", operation_id = "showClusterPlan", responses((status = 200, body = ClusterPlan)))]
+/// Returns the cluster's fault tolerance and next replica moves.
+#[utoipa::path(
+    get, path = "/api/v1/cluster/plan",
+    tag = "cluster", operation_id = "showClusterPlan",
+    responses((status = 200, body = ClusterPlan))
+)]
 async fn plan(State(app): State<App>) -> Result<JsonBody<ClusterPlan>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     Ok(JsonBody(tolerance::plan(&app.backend.layout_with(VotersOf::All).await?)))

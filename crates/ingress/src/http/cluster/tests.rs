@@ -1,6 +1,4 @@
-//! Nodes and placements over HTTP, of a made-up cluster of three nodes.
-//!
-//! Not here: what the catalog does about a change (`engine`).
+//! Tests node and placement routes against a fake three-node cluster.
 
 use axum::body::Body;
 use engine::catalog::placement::Absence;
@@ -14,10 +12,10 @@ use server::testing::layout::layout;
 
 use crate::http::tests::{Api, Fake, request};
 
-/// A version of the charter that the catalog has always left behind.
+/// A catalog version that the fake always rejects as outdated.
 const OUTDATED: u64 = 7;
 
-/// What the catalog would say.
+/// Models the catalog's reply.
 pub(in crate::http) fn changed(layout: &Layout, command: &Command) -> Reply {
     let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
     let (id, state) = match audited.command.as_ref().expect("it is a command") {
@@ -125,7 +123,7 @@ async fn in_a_locked_cluster_only_a_node_that_a_plan_has_drained_passes_for_drai
 async fn a_node_that_holds_replicas_is_not_removed() {
     let (status, problem) = ask("DELETE", "/api/v1/nodes/n1").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
-    assert_eq!(problem["detail"], "3 replicas are placed on n1: of the catalog, orders/0, orders/1");
+    assert_eq!(problem["detail"], "3 replicas are placed on n1: the catalog, orders/0, orders/1");
 }
 
 #[tokio::test]
@@ -139,7 +137,7 @@ async fn a_node_is_removed_when_no_partition_counts_on_it_and_its_writes_are_sen
         let reached = Api::new(fake).send(request.expect("a request")).await;
         (reached.status.as_u16(), reached.json())
     };
-    let needed = "may still count on a replica that is on n3: it has not said otherwise";
+    let needed = "may still have a voter on n3: its leader has not confirmed the removal";
     let (catalog, orders) = ((HubId(0), PartitionId(0)), (HubId(1), PartitionId(0)));
     assert_eq!(
         remove(&layout, "").await.1["detail"],
@@ -178,8 +176,8 @@ async fn a_leader_moves_to_a_node_that_can_lead_and_to_no_other() {
     assert_eq!(ask("POST", &path(0)).await.0, 400);
     for (path, why) in [
         (path(0) + "?to=n2", "n2 is not at the site that owns the task hub, \"east\""),
-        (path(1) + "?to=n2", "n2 has no replica of it; these have: n1"),
-        (path(1) + "?to=n1", "n1 does not take over: it lacks too much of the log, or does not answer"),
+        (path(1) + "?to=n2", "n2 has no replica of this partition; its replicas are on: n1"),
+        (path(1) + "?to=n1", "n1 did not become the leader: it is too far behind or unreachable"),
     ] {
         let (status, problem) = ask("POST", &path).await;
         assert_eq!((status, &problem["code"], &problem["detail"]), (409, &json!("OL-2069"), &json!(why)));
@@ -232,7 +230,7 @@ fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
         layout.joint.extend(is_joint.then(|| (catalog, vec![vec![1, 2, 3], vec![1, 2]])));
         let plan = tolerance::plan(&layout);
         assert_eq!(plan.hubs.iter().find(|hub| hub.hub.is_none()).map(|it| it.losses), Some(losses));
-        assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: who votes")), losses == 1);
+        assert_eq!(plan.warnings.iter().any(|it| it.starts_with("the catalog: voters")), losses == 1);
     }
 }
 
@@ -358,8 +356,8 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
     assert_eq!(
         plan["warnings"],
         json!([
-            "the catalog: who votes is changing or not known, so a loss that counts as survived may stop it",
-            "hub orders: who votes is changing or not known, so a loss that counts as survived may stop it",
+            "the catalog: voters are changing or unknown, so fault tolerance may be lower than shown",
+            "hub orders: voters are changing or unknown, so fault tolerance may be lower than shown",
             "hub orders: 1 replicas, below the target of 3",
             "hub orders: losing the zone /eu/a would lose 1 of 1 replicas, leaving no quorum",
             "hub orders: losing the zone /eu/b would lose 2 of 3 replicas, leaving no quorum"
@@ -385,7 +383,7 @@ async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() 
         fake.layout = layout.clone();
         Api::new(fake).plain("DELETE", &format!("/api/v1/nodes/n3{query}")).await.json()
     };
-    let unknown = "n3 does not say whether writes are queued on it";
+    let unknown = "n3 has not reported whether it has queued writes";
     assert_eq!(remove(&layout, "").await["detail"], unknown, "it was never heard");
     layout.queued.insert(NodeId(3), 0);
     assert_eq!(remove(&layout, "").await["state"], "removed");

@@ -1,7 +1,4 @@
-//! Entities in the API: what they are, who holds them, what waits for them, and signals.
-//!
-//! `routes` are the handlers, `node` asks the partitions, `troubles` looks at locks for a node's status. Not here:
-//! the paths of Durable Functions (`functions`), which show less.
+//! Entities: `routes` has the handlers and `node` queries the partitions.
 
 mod node;
 pub(super) mod routes;
@@ -20,34 +17,33 @@ use super::problem::Problem;
 
 pub(super) use node::{list, show};
 
-/// Which entities of a hub are asked for, and what of them.
+/// Selects entities and the details to return.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EntityFilter {
-    /// Which.
+    /// The filter sent to partitions.
     pub entities: EntitiesFilter,
-    /// Whether their states are wanted.
+    /// Whether to include states.
     pub states: States,
-    /// Only those that are locked, with what is wrong with their locks; of the filter only the prefix counts then.
+    /// Only locked entities, with their lock issues. Only the prefix filter applies.
     pub locked: bool,
 }
 
-/// Names a list in its cursors.
+/// Cursors hash this text, so it must not change.
 impl fmt::Debug for EntityFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} {:?} {}", self.entities, self.states, self.locked)
     }
 }
 
-/// A page of entities and where the next one begins.
+/// A page of entities.
 #[derive(Debug, Default)]
 pub struct EntityPage {
-    /// The entities.
+    /// Sorted by partition and ID.
     pub entities: Vec<Entity>,
-    /// What to ask for the next page with; `None` on the last one.
+    /// Position of the next page, or `None` on the last.
     pub next: Option<String>,
 }
 
-/// There is no such entity.
 pub(super) fn not_found(id: &EntityId) -> Problem {
     Problem::new(&codes::ENTITY_NOT_FOUND, format!("there is no entity {:?} in this task hub", id.as_str()))
 }

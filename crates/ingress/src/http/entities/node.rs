@@ -1,6 +1,4 @@
-//! The entities of all partitions of a hub as one list.
-//!
-//! Not here: how a page is bounded (`server::lists`).
+//! Reads entities across the partitions of a hub.
 
 use api::{Entity, EntityLock, LockSummary};
 use engine::id::EntityId;
@@ -19,7 +17,7 @@ use crate::http::cursor;
 use crate::http::problem::Problem;
 use crate::http::server_errors::unavailable;
 
-/// A page of entities after a place that an earlier page named.
+/// Lists entities after a position from an earlier page.
 pub(in crate::http) async fn list(
     hub: &Hub,
     filter: EntityFilter,
@@ -37,7 +35,7 @@ pub(in crate::http) async fn list(
     Ok(EntityPage { entities, next: next.map(cursor::list_text) })
 }
 
-/// A page of those that are locked. Whether a lock is part of a circle depends on all others.
+/// Lists locked entities. Reads all locks, because cycle detection needs them.
 async fn locked(
     hub: &Hub,
     prefix: &str,
@@ -66,7 +64,7 @@ async fn with_issues(
 ) -> Result<Option<Entity>, Unavailable> {
     let LockedEntity { entity, holder, waiters } = lock;
     let is_orphaned = hub.is_orphaned(&holder.section).await?;
-    // Afterwards: one that was given back meanwhile was no orphan.
+    // Read after the orphan check: a lock released in between was not orphaned.
     let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
     let Some(mut shown) = view.map(|view| to_api(hub, view)) else { return Ok(None) };
     if let Some(lock) = &mut shown.locked_by {

@@ -1,7 +1,6 @@
-//! The handlers about entities: list, show, signal, resume, delete.
+//! Handlers for entities.
 //!
-//! Not here: shapes (`super`), and asking the partitions (`node`). A signal is kept in the entity's
-//! mailbox, durably, when it is answered; what comes of it nobody is told.
+//! A signal is acknowledged once it is durable in the mailbox. Its result is not returned.
 
 use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, WriteQueued};
 use axum::Json as JsonBody;
@@ -46,7 +45,6 @@ impl<S: Send + Sync> FromRequestParts<S> for EntityPath {
     }
 }
 
-/// An entity's id.
 pub(in crate::http) fn parse_entity(text: &str) -> Result<EntityId, Problem> {
     EntityId::parse(text).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
 }
@@ -76,8 +74,13 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// A page of a task hub's entities.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/entities", tag = "entities", operation_id = "listEntities", params(("hub" = String, Path), EntityQuery), responses((status = 200, body = EntityList)))]
+/// Lists entities.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/entities",
+    tag = "entities", operation_id = "listEntities",
+    params(("hub" = String, Path), EntityQuery),
+    responses((status = 200, body = EntityList))
+)]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -93,16 +96,27 @@ async fn list(
     Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next }))
 }
 
-/// An entity with its state.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/entities/{id}", tag = "entities", operation_id = "showEntity", params(("hub" = String, Path), ("id" = String, Path)), responses((status = 200, body = Entity)))]
+/// Returns an entity with its state.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/entities/{id}",
+    tag = "entities", operation_id = "showEntity",
+    params(("hub" = String, Path), ("id" = String, Path)),
+    responses((status = 200, body = Entity))
+)]
 async fn show(State(app): State<App>, path: EntityPath) -> Result<JsonBody<Entity>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
     let found = app.backend.entity(path.hub, path.id.clone()).await?;
     found.map(JsonBody).ok_or_else(|| not_found(&path.id))
 }
 
-/// Signals an entity: it does the operation when its turn comes, and nobody is told what comes of it.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", tag = "entities", operation_id = "signalEntity", params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), SignalQuery, Idempotency, WhenUnreachable), request_body(content = Option<serde_json::Value>, description = "The operation's input: any JSON"), responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+/// Sends a one-way operation to an entity.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}",
+    tag = "entities", operation_id = "signalEntity",
+    params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), SignalQuery, Idempotency, WhenUnreachable),
+    request_body(content = Option<serde_json::Value>, description = "The operation's input: any JSON"),
+    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
+)]
 async fn signal(
     State(app): State<App>,
     (path, NamePath(name)): (EntityPath, NamePath),
@@ -116,7 +130,7 @@ async fn signal(
     done(&app, path, command).await
 }
 
-/// Puts an operation into an entity's mailbox, at a time if it has one.
+/// Builds a signal command, optionally scheduled for later.
 pub(in crate::http) fn signal_command(
     app: &App,
     id: &EntityId,
@@ -137,8 +151,13 @@ pub(in crate::http) fn signal_command(
     Command::SignalEntity(SignalEntity { entity: id.as_str().to_owned(), request, event })
 }
 
-/// Lets an entity go on that no worker could run.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/entities/{id}/resume", tag = "entities", operation_id = "resumeEntity", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Done)))]
+/// Resumes a stuck entity.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/entities/{id}/resume",
+    tag = "entities", operation_id = "resumeEntity",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    responses((status = 200, body = Done))
+)]
 async fn resume(
     State(app): State<App>,
     path: EntityPath,
@@ -149,8 +168,15 @@ async fn resume(
     done(&app, path, command).await
 }
 
-/// Removes an entity's state; what waits for it finds it without one.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/entities/{id}", tag = "entities", operation_id = "deleteEntity", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Purged, description = "`purged` is 0 where it had no state")))]
+/// Deletes an entity's state.
+///
+/// Pending operations then run on an entity without state.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}/entities/{id}",
+    tag = "entities", operation_id = "deleteEntity",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    responses((status = 200, body = Purged, description = "`purged` is 0 if the entity had no state"))
+)]
 async fn delete(
     State(app): State<App>,
     path: EntityPath,
@@ -182,7 +208,6 @@ async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<
     Ok(JsonBody(Done { schema: SCHEMA, id: path.id.as_str().to_owned(), changed }))
 }
 
-/// A refusal of the partition as a problem.
 pub(in crate::http) fn refused_of(refusal: Refusal, id: &EntityId) -> Problem {
     if refusal == Refusal::InstanceNotFound { not_found(id) } else { refused(refusal, id.as_instance()) }
 }

@@ -1,6 +1,4 @@
-//! Entities over HTTP, against a node that is made up.
-//!
-//! Not here: the paths of Durable Functions, whose transcripts have their own.
+//! Tests entity routes against a fake node.
 
 use api::Entity;
 use engine::event::EventKind;

@@ -1,6 +1,4 @@
-//! Lifecycle events in the API: the feed as pages, who is told, what could not be delivered.
-//!
-//! `routes` are the handlers, `node` asks the partitions. Not here: delivering (`server::events`).
+//! Lifecycle events: `routes` has the handlers and `node` queries the partitions.
 
 mod node;
 pub(super) mod routes;

@@ -1,7 +1,6 @@
-//! The feeds of all partitions of a hub as one.
+//! Merges the event feeds of a hub's partitions.
 //!
-//! A place in the feed is one number for each partition; there is no order between partitions but
-//! that of time, by which a page is sorted.
+//! A position holds one sequence number per partition. Across partitions, a page is ordered only by time.
 
 use std::collections::BTreeMap;
 
@@ -37,20 +36,20 @@ async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
 async fn standings(hub: &Hub) -> Result<Vec<FeedStatus>, Problem> {
     let standings = of_each(hub, hub.partition_ids(), |partition| hub.feed(partition)).await?;
     if standings.iter().all(|standing| standing.keep == 0) {
-        let detail = format!("task hub {:?} keeps no lifecycle events", hub.name());
+        let detail = format!("lifecycle events are disabled for task hub {:?}", hub.name());
         return Err(Problem::new(&codes::EVENTS_OFF, detail));
     }
     Ok(standings)
 }
 
-/// A page of events beyond a place, and the place behind it.
+/// Returns a page of lifecycle events and the position after it.
 pub(in crate::http) async fn page(
     hub: &Hub,
     after: Option<String>,
     limit: usize,
 ) -> Result<(Vec<Value>, String), Problem> {
     let standings = standings(hub).await?;
-    // Numbers begin anew in another hub of the name, and in another history of a partition.
+    // Sequence numbers restart in a recreated hub and in a new lineage.
     let of = standings.iter().fold(hub.id().0.to_string(), |of, it| format!("{of}.{}", it.lineage));
     let mut places = match &after {
         Some(text) => read_places(text, &of, standings.len())?,
@@ -62,13 +61,15 @@ pub(in crate::http) async fn page(
     for ((partition, events), (standing, place)) in
         hub.partition_ids().zip(pages).zip(standings.iter().zip(&places))
     {
-        // Some may have gone since the standing was read.
+        // Events may have expired since the feed status was read.
         let first = events.first().filter(|_| after.is_some()).map_or(standing.first, |event| event.number);
         if place.saturating_add(1) < first {
-            let detail = format!("events up to {} of partition {partition} are gone", first - 1);
+            let detail =
+                format!("events up to {} of partition {partition} are no longer retained", first - 1);
             return Err(Problem::new(&codes::EVENTS_GONE, detail));
         }
-        // What is told of a lease has the catalog's time. A place is behind all events before it.
+        // Lease events carry the catalog's time. A running maximum preserves the partition's order when
+        // sorting.
         let mut latest = Timestamp::ZERO;
         found.extend(events.into_iter().map(|event| {
             latest = latest.max(event.at);
@@ -93,7 +94,7 @@ pub(in crate::http) async fn page(
 fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> {
     let mut words = text.split(' ');
     if words.next().is_some_and(|its| its.contains('.') && its != of) {
-        return Err(Problem::new(&codes::EVENTS_GONE, "the feed has begun anew since that cursor"));
+        return Err(Problem::new(&codes::EVENTS_GONE, "the feed was reset after this cursor was issued"));
     }
     let places: Option<Vec<u64>> = words.map(|place| place.parse().ok()).collect();
     places
@@ -101,7 +102,7 @@ fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> 
         .ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this feed"))
 }
 
-/// How far each subscription is, over all partitions.
+/// The progress of each subscription, summed over all partitions.
 pub(in crate::http) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
     let mut sums: BTreeMap<String, SubscriptionStatus> = BTreeMap::new();
     for standing in standings(hub).await? {
@@ -117,7 +118,7 @@ pub(in crate::http) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatu
     Ok(sums.into_values().collect())
 }
 
-/// A page of letters beyond a place, and where the next begins.
+/// Returns a page of dead letters and the next position.
 pub(in crate::http) async fn letters(
     hub: &Hub,
     subscription: &str,
@@ -152,7 +153,7 @@ fn must_be_known(standings: &[FeedStatus], subscription: &str) -> Result<(), Pro
     Err(Problem::new(&codes::SUBSCRIPTION_NOT_FOUND, detail))
 }
 
-/// Marks letters as wanted again; whether there was any that was not.
+/// Schedules dead letters for delivery. Returns whether any was newly scheduled.
 pub(in crate::http) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
     must_be_known(&standings(hub).await?, &resend.subscription)?;
     let mut by_partition: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
@@ -192,6 +193,6 @@ fn read_id(hub: &Hub, id: &str) -> Result<(u32, u64), Problem> {
     let number = parts.nth(1).and_then(|text| text.parse().ok());
     let shown: String = id.chars().take(64).collect();
     partition.zip(number).filter(|_| parts.next().is_none()).ok_or_else(|| {
-        Problem::new(&codes::BODY_INVALID, format!("{shown:?} is no id of this task hub's events"))
+        Problem::new(&codes::BODY_INVALID, format!("{shown:?} is not an event ID of this task hub"))
     })
 }

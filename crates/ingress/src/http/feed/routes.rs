@@ -1,6 +1,4 @@
-//! The handlers about lifecycle events.
-//!
-//! Not here: shapes (`super`), and asking the partitions (`node`).
+//! Handlers for lifecycle events and dead letters.
 
 use api::{DeadLetterList, DeadLetterQuery, EventList, EventQuery, Resend, Resent, SCHEMA, SubscriptionList};
 use axum::Json as JsonBody;
@@ -14,7 +12,7 @@ use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
 use crate::http::{App, cursor};
 
-/// Events that one request sends again by id.
+/// Maximum number of event IDs in a resend request.
 const IDS_MAX: usize = 1_000;
 
 pub(in crate::http) fn routes() -> Vec<Route> {
@@ -26,9 +24,15 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// Lifecycle events of a task hub, for as long as they are kept. `next` is always there: it goes on
-/// where this page ends.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/events", tag = "events", operation_id = "listEvents", params(("hub" = String, Path), EventQuery), responses((status = 200, body = EventList)))]
+/// Lists retained lifecycle events.
+///
+/// `next` is always present, so the feed can be polled.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/events",
+    tag = "events", operation_id = "listEvents",
+    params(("hub" = String, Path), EventQuery),
+    responses((status = 200, body = EventList))
+)]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -42,8 +46,13 @@ async fn list(
     Ok(JsonBody(EventList { schema: SCHEMA, events, next: cursor::write(&name, &next) }))
 }
 
-/// Who is told about a task hub's events, and how far each is.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/events/subscriptions", tag = "events", operation_id = "listSubscriptions", params(("hub" = String, Path)), responses((status = 200, body = SubscriptionList)))]
+/// Lists webhook subscriptions and their progress.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/events/subscriptions",
+    tag = "events", operation_id = "listSubscriptions",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = SubscriptionList))
+)]
 async fn subscriptions(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -53,8 +62,13 @@ async fn subscriptions(
     Ok(JsonBody(SubscriptionList { schema: SCHEMA, subscriptions }))
 }
 
-/// Events that could not be delivered to a subscription.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/events/dead", tag = "events", operation_id = "listDeadEvents", params(("hub" = String, Path), DeadLetterQuery), responses((status = 200, body = DeadLetterList)))]
+/// Lists a subscription's dead letters.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/events/dead",
+    tag = "events", operation_id = "listDeadEvents",
+    params(("hub" = String, Path), DeadLetterQuery),
+    responses((status = 200, body = DeadLetterList))
+)]
 async fn dead(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -69,8 +83,14 @@ async fn dead(
     Ok(JsonBody(DeadLetterList { schema: SCHEMA, letters, next }))
 }
 
-/// Sends events again that could not be delivered.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/events/resend", tag = "events", operation_id = "resendEvents", params(("hub" = String, Path)), request_body = Resend, responses((status = 200, body = Resent)))]
+/// Resends dead letters.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/events/resend",
+    tag = "events", operation_id = "resendEvents",
+    params(("hub" = String, Path)),
+    request_body = Resend,
+    responses((status = 200, body = Resent))
+)]
 async fn resend(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -78,7 +98,7 @@ async fn resend(
 ) -> Result<JsonBody<Resent>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     if resend.ids.len() > IDS_MAX {
-        let detail = format!("{} ids; at most {IDS_MAX} at once", resend.ids.len());
+        let detail = format!("the request has {} ids; the limit is {IDS_MAX}", resend.ids.len());
         return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
     let changed = app.backend.resend(hub, resend).await?;

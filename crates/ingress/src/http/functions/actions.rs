@@ -1,6 +1,6 @@
-//! What is done to an instance: events, terminate, suspend, resume, rewind, restart; and to the site.
+//! Handlers for instance operations and `makeprimary`.
 //!
-//! 202 says that it is done durably, 410 that there is nobody any more to do it to.
+//! 202 means the operation is durable. 410 means the instance has finished.
 
 use api::Instance;
 use axum::extract::State;
@@ -37,14 +37,20 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Delivers an external event; the body is its data.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}", tag = "instances", operation_id = "raiseEvent", params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing), request_body(content = serde_json::Value), responses((status = 202, description = "It is kept until the instance awaits it")))]
+/// Raises an external event. The body is the event data.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}",
+    tag = "instances", operation_id = "raiseEvent",
+    params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing),
+    request_body(content = serde_json::Value),
+    responses((status = 202, description = "The event is buffered until the instance awaits it"))
+)]
 async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let data = match content.json_only() {
         Ok(data) => data,
-        // An instance that is gone is told first, as Durable Functions does.
+        // Like Durable Functions, report a missing or finished instance before a bad body.
         Err(unreadable) => {
             require_unfinished(&app, &call, &id).await?;
             return Err(unreadable);
@@ -59,8 +65,13 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
     accepted(&app, &call, id, command).await
 }
 
-/// Ends an instance; its sub-orchestrations go on.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate", tag = "instances", operation_id = "terminate", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It ends")))]
+/// Terminates an instance. Its sub-orchestrations keep running.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate",
+    tag = "instances", operation_id = "terminate",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The termination is durable"))
+)]
 async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let output = call.reason()?.map(|reason| quoted(&reason));
@@ -69,8 +80,13 @@ async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Ref
     accepted(&app, &call, id, command).await
 }
 
-/// Holds an instance.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend", tag = "instances", operation_id = "suspend", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It is held")))]
+/// Suspends an instance.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend",
+    tag = "instances", operation_id = "suspend",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance is suspended"))
+)]
 async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
@@ -78,8 +94,13 @@ async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refus
     accepted(&app, &call, id, command).await
 }
 
-/// Lets a held instance go on.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/resume", tag = "instances", operation_id = "resume", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It goes on")))]
+/// Resumes a suspended instance.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/resume",
+    tag = "instances", operation_id = "resume",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance has not finished"))
+)]
 async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
@@ -87,8 +108,13 @@ async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
     accepted(&app, &call, id, command).await
 }
 
-/// Runs the failed parts of a failed instance again.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind", tag = "instances", operation_id = "rewind", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why), responses((status = 202, description = "It goes on")))]
+/// Retries the failed steps of a failed instance.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind",
+    tag = "instances", operation_id = "rewind",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance has not finished"))
+)]
 async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
@@ -96,15 +122,20 @@ async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
     accepted(&app, &call, id, command).await
 }
 
-/// Starts an instance again with its input, under a new id unless its own is asked for.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/instances/{id}/restart", tag = "instances", operation_id = "restart", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting), responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
+/// Restarts an instance with its original input, by default under a new ID.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/restart",
+    tag = "instances", operation_id = "restart",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting),
+    responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
+)]
 async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let id = call.id()?;
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
     let timeout = start::timeout(&app, &call)?;
     let Some(like) = app.backend.start_like(call.hub(), id.clone()).await? else {
-        // The one operation for which an unknown instance is a bad request there.
+        // Durable Functions returns 400 for an unknown instance on this operation only.
         return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
     };
     let execution = app.backend.fresh_id();
@@ -122,8 +153,13 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
     }
 }
 
-/// Moves the task hub to the site of the node that is asked, and answers when it is there.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/makeprimary", tag = "site", operation_id = "makeprimary", params(super::openapi::Addressing), responses((status = 200, description = "This site owns the task hub")))]
+/// Moves the task hub to the responding node's site and waits for completion.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/makeprimary",
+    tag = "site", operation_id = "makeprimary",
+    params(super::openapi::Addressing),
+    responses((status = 200, description = "This site owns the task hub"))
+)]
 async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
     let taken = leases::take_over(&app, &call.hub(), "makeprimary").await;
@@ -137,7 +173,7 @@ async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> R
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     match app.backend.ask(call.hub(), id.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
-        // Nothing had to change: so already, or over.
+        // The instance is already in that state, or has finished.
         Reply::Unchanged => require_unfinished(app, call, &id).await.map(|()| StatusCode::ACCEPTED),
         _ => Ok(StatusCode::ACCEPTED),
     }

@@ -1,8 +1,8 @@
-//! A call of this API as it came: path, query, host and body, read the way its callers expect.
+//! Parses requests the way Durable Functions clients expect.
 //!
-//! Names of parameters are compared without case, unknown ones are passed over, because proxies and
-//! SDKs add their own. A value that cannot be read is refused: where Durable Functions takes a
-//! mistyped date for none, a purge would remove too much.
+//! Parameter names are case-insensitive, and unknown ones are ignored because proxies and SDKs add their own.
+//! Invalid values are rejected: Durable Functions ignores a mistyped date, which would make a purge remove
+//! too much.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct Call {
     query: Vec<(String, String)>,
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
-    /// It came to a listener that encrypts.
+    /// Whether the request arrived over TLS.
     is_encrypted: bool,
 }
 
@@ -56,7 +56,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Call {
     }
 }
 
-/// A slip in naming the hub would have an instance of `default` read or changed, which may well have the same id.
+/// Rejects a misspelt hub parameter, which would otherwise address an instance with the same ID in `default`.
 fn check_hub(query: &[(String, String)]) -> Result<(), Refused> {
     let is_like =
         |name: &str| ["taskhub", "hub"].contains(&name.replace(['_', '-'], "").to_ascii_lowercase().as_str());
@@ -66,7 +66,7 @@ fn check_hub(query: &[(String, String)]) -> Result<(), Refused> {
             return Err(unreadable("a parameter", name, "taskHub"));
         }
         if value.is_empty() || *first.get_or_insert(value) != value {
-            return Err(unreadable(name, value, "one name: leave it out if `default` is meant"));
+            return Err(unreadable(name, value, "a single hub name; omit the parameter to use `default`"));
         }
     }
     Ok(())
@@ -99,19 +99,19 @@ impl Call {
         self.query.iter().find(wanted).map(|(_, value)| value.as_str())
     }
 
-    /// Refuses a parameter that is empty, said twice or none of these, for a call that would destroy more without it.
+    /// Rejects empty, conflicting and unknown parameters. Ignoring one would widen a destructive request.
     pub(super) fn has_only(&self, known: &[&str]) -> Result<(), Refused> {
         for (name, value) in &self.query {
             if !known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 return Err(unreadable("a parameter", name, &format!("one of {}", known.join(", "))));
             }
             if !name.eq_ignore_ascii_case("runtimeStatus") && self.all(name).any(|other| other != value) {
-                return Err(unreadable(name, value, "the only value of its name"));
+                return Err(unreadable(name, value, "the parameter's only value"));
             }
             if value.split(',').all(|word| word.trim().is_empty())
                 && !["code", "connection"].contains(&name.as_str())
             {
-                return Err(unreadable(name, value, "a value: leave it out if all are meant"));
+                return Err(unreadable(name, value, "a valid value; omit the parameter to match all"));
             }
         }
         Ok(())
@@ -145,7 +145,7 @@ impl Call {
         Ok(Some(Timestamp::new(seconds, nanos)))
     }
 
-    /// A reason for people, as the JSON text that is kept.
+    /// The `reason` parameter in its stored form.
     pub(super) fn reason(&self) -> Result<Option<String>, Refused> {
         let Some(reason) = self.get("reason") else { return Ok(None) };
         if reason.len() > engine::limits::NAME_BYTES_MAX {
@@ -198,12 +198,12 @@ impl<S: Send + Sync> FromRequest<S> for Content {
 }
 
 impl Content {
-    /// JSON of any type of content; an empty body is no value.
+    /// Parses JSON regardless of content type. An empty body is `None`.
     pub(super) fn value(&self) -> Result<Option<Box<RawValue>>, Refused> {
         if self.bytes.is_empty() { Ok(None) } else { self.json().map(Some) }
     }
 
-    /// JSON that is sent as such, and anything else as a JSON string; an empty body is no value.
+    /// Parses a JSON body, or wraps any other as a JSON string. An empty body is `None`.
     pub(super) fn json_or_text(&self) -> Result<Option<Box<RawValue>>, Refused> {
         if self.is_json || self.bytes.is_empty() {
             return self.value();
@@ -214,10 +214,10 @@ impl Content {
         Ok(Some(quoted))
     }
 
-    /// JSON that is sent as such.
+    /// Parses JSON and requires its content type.
     pub(super) fn json_only(&self) -> Result<Box<RawValue>, Refused> {
         if !self.is_json {
-            let detail = "only application/json is taken here";
+            let detail = "Content-Type must be application/json";
             return Err(Problem::new(&codes::CONTENT_TYPE, detail).into());
         }
         self.json()

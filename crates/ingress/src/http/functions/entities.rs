@@ -1,6 +1,6 @@
-//! Entities: read, list, signal, delete.
+//! Handlers for entities.
 //!
-//! `$` in a path stands for the empty key. An entity is shown where it has a state, and only then.
+//! `$` in a path stands for the empty key. Only entities with state are visible.
 
 use api::Entity;
 use axum::Json as JsonBody;
@@ -29,19 +29,19 @@ use crate::http::{App, cursor};
 /// The operation of a `DELETE`.
 const DELETE: &str = "delete";
 
-/// An entity as lists have it.
+/// An entry of an entity list.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct EntityStatus {
     entity_id: EntityName,
     last_operation_time: String,
-    /// Only with `fetchState`.
+    /// The state, if `fetchState` is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>)]
     state: Option<Box<RawValue>>,
 }
 
-/// An entity's id in its parts.
+/// The name and key of an entity.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct EntityName {
     name: String,
@@ -68,14 +68,24 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Entities of all names.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities", tag = "entities", operation_id = "listEntities", params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation), responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
+/// Lists entities.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/entities",
+    tag = "entities", operation_id = "listEntities",
+    params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
+    responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
+)]
 async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     listed(&app, &call, "@".to_owned()).await
 }
 
-/// Entities of one name.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities/{name}", tag = "entities", operation_id = "listEntitiesNamed", params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation), responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
+/// Lists entities with the given name.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/entities/{name}",
+    tag = "entities", operation_id = "listEntitiesNamed",
+    params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
+    responses((status = 200, body = Vec<EntityStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
+)]
 async fn list_named(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let any = parse_entity(&format!("@{}@", call.name("name")?))?;
     listed(&app, &call, any.as_str().to_owned()).await
@@ -87,7 +97,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
     let entities = EntitiesFilter {
         prefix,
         modified_from: call.time("lastOperationTimeFrom")?,
-        // The end is meant inclusively here.
+        // This API's upper bound is inclusive.
         modified_to: call.time("lastOperationTimeTo")?.map(just_after),
         kind: EntitiesKind::WithState,
     };
@@ -107,8 +117,13 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
     Ok(response)
 }
 
-/// An entity's state.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "showEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing), responses((status = 200, body = serde_json::Value)))]
+/// Returns an entity's state.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
+    tag = "entities", operation_id = "showEntity",
+    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
+    responses((status = 200, body = serde_json::Value))
+)]
 async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), entity(&call)?);
     app.allow(Action::Read, Resource::Instance(&hub, id.as_instance()))?;
@@ -116,8 +131,14 @@ async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     Ok(JsonBody(state.ok_or_else(|| not_found(&id))?).into_response())
 }
 
-/// Signals an entity. A body that is not sent as JSON is a text.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "signalEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation), request_body(content = Option<serde_json::Value>), responses((status = 202, description = "The signal is kept")))]
+/// Signals an entity. A body without a JSON content type is passed as a string.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
+    tag = "entities", operation_id = "signalEntity",
+    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation),
+    request_body(content = Option<serde_json::Value>),
+    responses((status = 202, description = "The signal is durable"))
+)]
 async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
     // An operation may be without a name; the entity's code sees that.
     let operation = call.get("op").map(|op| parse_name("op", op)).transpose()?.unwrap_or_default();
@@ -126,7 +147,12 @@ async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<
 }
 
 /// Signals an entity to delete itself.
-#[utoipa::path(delete, path = "/runtime/webhooks/durabletask/entities/{name}/{key}", tag = "entities", operation_id = "deleteEntity", params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing), responses((status = 202, description = "The signal is kept")))]
+#[utoipa::path(
+    delete, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
+    tag = "entities", operation_id = "deleteEntity",
+    params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
+    responses((status = 202, description = "The signal is durable"))
+)]
 async fn delete(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     signaled(&app, &call, DELETE.to_owned(), None).await
 }

@@ -1,7 +1,7 @@
-//! A history as Durable Functions shows it: an outcome stands for its task and tells when that was
-//! scheduled; turns are left out.
+//! Converts a history to the Durable Functions format.
 //!
-//! Not here: paging. The whole history is one answer, so it is bounded; our own API has pages.
+//! A result replaces its scheduling event, and turn markers are omitted. The format has no paging, so its
+//! size is limited.
 
 use std::collections::HashMap;
 
@@ -19,27 +19,27 @@ use crate::http::convert::stored_json;
 use crate::http::problem::Problem;
 use crate::http::routes::instances::not_found;
 
-/// Events that are told in one answer.
+/// Maximum number of events in a response.
 pub(super) const EVENTS_MAX: usize = 10_000;
-/// Bytes of their results and reasons: three of the largest values.
+/// Maximum size of results and reasons, enough for three of the largest payloads.
 pub(super) const BYTES_MAX: usize = 32 << 20;
 const PAGE: usize = 1_000;
 
-/// One event.
+/// A history event.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HistoryItem {
     event_type: String,
     #[serde(skip)]
     task: Option<i32>,
-    /// The activity or orchestration whose outcome or start it is.
+    /// Name of the activity or orchestration that started or finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     function_name: Option<String>,
-    /// The external event, or the task that has no outcome yet.
+    /// Name of the external event or pending task.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     timestamp: String,
-    /// When the task was scheduled whose outcome it is.
+    /// When the finished task was scheduled.
     #[serde(skip_serializing_if = "Option::is_none")]
     scheduled_time: Option<String>,
     /// When a timer is due.
@@ -47,11 +47,11 @@ pub(crate) struct HistoryItem {
     fire_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     orchestration_status: Option<&'static str>,
-    /// With `showHistoryOutput`: what came out.
+    /// The result, if `showHistoryOutput` is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>)]
     result: Option<Box<RawValue>>,
-    /// Why it failed, or was held.
+    /// The failure message, or the reason for suspending or resuming.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,8 +66,7 @@ impl HistoryItem {
     }
 }
 
-/// The history of an instance as it was when that was `found`; results where they are wanted. `None`: it has begun
-/// anew since.
+/// Reads the history as of `found`. Returns `None` if a new execution has started since.
 pub(super) async fn read(
     app: &App,
     (hub, id): (&str, &InstanceId),
@@ -102,7 +101,7 @@ fn too_large(limit: &str) -> Refused {
     Problem::new(&codes::PAYLOAD_TOO_LARGE, detail).into()
 }
 
-/// A task by kind of its scheduling event and number.
+/// Index of each pending task, by scheduling event type and task ID.
 type Tasks = HashMap<(String, Option<i32>), usize>;
 
 fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
@@ -134,7 +133,7 @@ fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
     items.into_iter().flatten().collect()
 }
 
-/// The outcome takes the place of its task.
+/// Merges a scheduling event into its result.
 fn join(item: &mut HistoryItem, items: &mut [Option<HistoryItem>], scheduled: Option<usize>) {
     let scheduled = scheduled.and_then(|at| items.get_mut(at)?.take());
     if let Some(scheduled) = scheduled {
@@ -168,7 +167,7 @@ fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
     }
 }
 
-/// A reason as it was given: one such as `4711` happens to be JSON, and is no string then.
+/// Recovers a reason's text. A reason such as `4711` is valid JSON but not a JSON string.
 fn words(reason: &RawValue) -> String {
     serde_json::from_str(reason.get()).unwrap_or_else(|_| reason.get().to_owned())
 }

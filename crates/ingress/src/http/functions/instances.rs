@@ -1,7 +1,6 @@
-//! The status of one instance, and the list.
+//! Handlers for instance status and lists.
 //!
-//! Not here: histories (`history`). 202 means "not finished, ask again": clients follow `Location`
-//! until it changes.
+//! 202 means the instance has not finished. Clients poll `Location` until the status changes.
 
 use api::Status;
 use axum::Json as JsonBody;
@@ -23,14 +22,14 @@ use crate::http::routes::instances::not_found;
 use crate::http::server_errors::unavailable;
 use crate::http::{App, cursor};
 
-/// Carries the place in a list, both ways.
+/// Carries the cursor in requests and responses.
 pub(super) const CONTINUATION: HeaderName = HeaderName::from_static("x-ms-continuation-token");
-/// Instances on a page where the caller does not say, and at most.
+/// Default page size.
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
-/// Seconds after which somebody who looked at an instance may look again.
+/// `Retry-After` of a status response, in seconds.
 const STATUS_RETRY: &str = "5";
-/// How often an instance is read that begins anew before its history is.
+/// Attempts to read status and history from the same execution.
 const READS_MAX: usize = 5;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -40,8 +39,13 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// The status of an instance: 202 while it goes on, 200 when it has ended.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "status", params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing), responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "It goes on"), (status = 500, body = InstanceStatus, description = "It failed, and `returnInternalServerErrorOnFailure` was asked for")))]
+/// Returns an instance's status: 202 until it finishes, then 200.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/instances/{id}",
+    tag = "instances", operation_id = "status",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing),
+    responses((status = 200, body = InstanceStatus), (status = 202, body = InstanceStatus, description = "The instance has not finished"), (status = 500, body = InstanceStatus, description = "The instance failed and `returnInternalServerErrorOnFailure` is true"))
+)]
 async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Read, Resource::Instance(&hub, &id))?;
@@ -66,7 +70,11 @@ async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
         };
         return Ok(answered(&call, status, InstanceStatus::of(found, input, history)));
     }
-    Err(Problem::new(&codes::UNAVAILABLE, "the instance has begun anew each time that it was read").into())
+    Err(Problem::new(
+        &codes::UNAVAILABLE,
+        "the instance started a new execution during every attempt to read it",
+    )
+    .into())
 }
 
 fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {
@@ -81,8 +89,13 @@ fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {
     response
 }
 
-/// Instances that pass a filter, page by page; `x-ms-continuation-token` goes back unchanged.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "list", params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation), responses((status = 200, body = Vec<InstanceStatus>, headers(("x-ms-continuation-token" = String, description = "Where the next page begins; absent on the last one")))))]
+/// Lists instances. Send `x-ms-continuation-token` back unchanged for the next page.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/instances",
+    tag = "instances", operation_id = "list",
+    params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation),
+    responses((status = 200, body = Vec<InstanceStatus>, headers(("x-ms-continuation-token" = String, description = "Token for the next page; absent on the last page"))))
+)]
 async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let hub = call.hub();
     app.allow(Action::Read, Resource::Hub(&hub))?;
@@ -105,19 +118,19 @@ async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     Ok(response)
 }
 
-/// How many are wanted on a page.
+/// Validates the requested page size.
 pub(super) fn page_size(call: &Call) -> Result<usize, Refused> {
     let Some(text) = call.get("top") else { return Ok(PAGE) };
     let size = text.parse().ok().filter(|size: &usize| *size > 0);
-    size.map(|size| size.min(PAGE_MAX)).ok_or_else(|| unreadable("top", text, "a number from 1"))
+    size.map(|size| size.min(PAGE_MAX)).ok_or_else(|| unreadable("top", text, "a positive integer"))
 }
 
-/// The end of a span that has `to` in it.
+/// Converts an inclusive upper bound to an exclusive one.
 pub(super) fn just_after(to: Timestamp) -> Timestamp {
     to.plus(std::time::Duration::from_nanos(1))
 }
 
-/// What the query asks for; `None`: a status that no instance of ours can have.
+/// Parses the filter. `None` if it selects only statuses that Outlast never uses.
 pub(super) fn filter(call: &Call) -> Result<Option<Filter>, Refused> {
     let mut statuses = Vec::new();
     let mut is_asked = false;
@@ -132,7 +145,7 @@ pub(super) fn filter(call: &Call) -> Result<Option<Filter>, Refused> {
         match known {
             Some(status) => statuses.push(StatusFilter::Of(status)),
             None if is_elsewhere => {}
-            None => return Err(unreadable("runtimeStatus", word, "a status of an instance")),
+            None => return Err(unreadable("runtimeStatus", word, "a runtime status")),
         }
     }
     if is_asked && statuses.is_empty() {
@@ -142,7 +155,7 @@ pub(super) fn filter(call: &Call) -> Result<Option<Filter>, Refused> {
         statuses,
         prefix: call.get("instanceIdPrefix").unwrap_or("").to_owned(),
         created_from: call.time("createdTimeFrom")?,
-        // The end is meant inclusively here.
+        // This API's upper bound is inclusive.
         created_before: call.time("createdTimeTo")?.map(just_after),
         values: true,
     }))

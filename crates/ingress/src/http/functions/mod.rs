@@ -1,9 +1,7 @@
-//! The HTTP API of Durable Functions: its paths, parameters, payloads, headers and status codes, so
-//! that what was written against it works against this server.
+//! The Durable Functions HTTP API, with its paths, payloads, headers and status codes.
 //!
-//! Not here: our own API, which can do more (`routes`). The two share the node behind them, the
-//! checks in front and the problems they answer with; this one turns a problem's status into the
-//! one that callers of Durable Functions know (`Refused`).
+//! It shares the backend, middleware and problems of the admin API. `Refused` maps a problem to the status
+//! that Durable Functions clients expect.
 
 mod actions;
 mod call;
@@ -28,7 +26,7 @@ use http::request::Parts;
 use super::problem::Problem;
 use super::route_table::RouteTable;
 
-/// Where the API begins.
+/// Path prefix of the API.
 pub(super) const BASE: &str = "/runtime/webhooks/durabletask";
 
 /// The routes of the Durable Functions API.
@@ -54,7 +52,7 @@ struct Refused(Problem);
 
 impl From<Problem> for Refused {
     fn from(problem: Problem) -> Self {
-        // Durable Functions knows one status for what cannot be read.
+        // Durable Functions returns 400 for all malformed input.
         Self(match problem.status() {
             StatusCode::UNPROCESSABLE_ENTITY | StatusCode::UNSUPPORTED_MEDIA_TYPE => {
                 problem.answered_with(StatusCode::BAD_REQUEST)
@@ -66,7 +64,7 @@ impl From<Problem> for Refused {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        // Its client in Python reads this member of every refusal of a start.
+        // The Python client reads this field whenever a start fails.
         self.0.with_detail_as("ExceptionMessage")
     }
 }

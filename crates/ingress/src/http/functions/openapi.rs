@@ -1,7 +1,4 @@
-//! This API's own description, OpenAPI 3.1, and the parameters that its operations share.
-//!
-//! Not here: our own API's description (`super::super::openapi`). A test checks that description and
-//! router agree.
+//! The OpenAPI 3.1 document of the Durable Functions API and its shared parameters.
 
 use std::sync::LazyLock;
 
@@ -16,20 +13,19 @@ use crate::http::openapi::{Bounds, Errors, ForGenerators, parameters_of};
 use crate::http::permits::Need;
 use crate::http::route_table::{Route, declare_routes};
 
-/// What every call may say.
+/// Parameters of every operation.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Addressing {
-    /// The task hub; `default` where absent.
+    /// Task hub name. Defaults to `default`.
     task_hub: Option<String>,
-    /// Comes back in the addresses of answers; has no meaning here.
+    /// Ignored, except that it is copied into returned URLs.
     connection: Option<String>,
-    /// Comes back in the addresses of answers; for a proxy that asks for it.
+    /// Copied into returned URLs, for proxies that require it.
     code: Option<String>,
 }
 
-/// How to start.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
@@ -39,127 +35,117 @@ pub(super) struct Starting {
     version: Option<String>,
 }
 
-/// How long to wait for what was started.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Waiting {
-    /// Seconds to wait for the end, with fractions if need be; nothing: no wait.
+    /// Seconds to wait for completion; fractions are allowed. By default the request does not wait.
     #[param(pattern = r"^([0-9]{1,6}(\.[0-9]{1,3})?)?$")]
     timeout: Option<String>,
-    /// Taken and not needed: nothing is polled.
+    /// Accepted and ignored, because the server does not poll.
     polling_interval: Option<String>,
 }
 
-/// What to show of an instance.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Showing {
-    /// The input; true where absent.
+    /// Include the input. Defaults to true.
     show_input: Option<bool>,
-    /// The history; false where absent.
+    /// Include the history. Defaults to false.
     show_history: Option<bool>,
-    /// Results in the history; false where absent.
+    /// Include results in the history. Defaults to false.
     show_history_output: Option<bool>,
-    /// Answer 500 for a failed instance.
+    /// Return status 500 for a failed instance.
     return_internal_server_error_on_failure: Option<bool>,
 }
 
-/// Which instances.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Filtering {
-    /// Created then or later: a date, with or without time and offset.
+    /// Created at or after this date. Time and offset are optional.
     created_time_from: Option<String>,
-    /// Created then or before.
+    /// Created at or before this date.
     created_time_to: Option<String>,
     /// Statuses, separated by commas.
     #[param(example = "Completed,Failed")]
     runtime_status: Option<String>,
-    /// Beginning of the id.
+    /// Instance ID prefix.
     instance_id_prefix: Option<String>,
 }
 
-/// Which finished instances.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Purging {
-    /// Created then or later: a date, with or without time and offset.
+    /// Created at or after this date. Time and offset are optional.
     #[param(format = DateTime)]
     created_time_from: String,
-    /// Created then or before.
+    /// Created at or before this date.
     created_time_to: Option<String>,
     /// Statuses, separated by commas.
     #[param(example = "Completed,Failed")]
     runtime_status: Option<String>,
 }
 
-/// Which page.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Paging {
-    /// The input; true where absent.
+    /// Include the input. Defaults to true.
     show_input: Option<bool>,
-    /// Instances on the page; 100 where absent, never more than 1,000.
+    /// Page size. Defaults to 100 and is capped at 1,000.
     #[param(minimum = 1)]
     top: Option<u64>,
 }
 
-/// Where a list goes on.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Continuation {
-    /// As the page before gave it.
+    /// The token returned with the previous page.
     #[param(rename = "x-ms-continuation-token")]
     token: Option<String>,
 }
 
-/// Why, for people.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Why {
-    /// Kept in the history.
+    /// Recorded in the history.
     #[param(max_length = 1024)]
     reason: Option<String>,
 }
 
-/// How to restart.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Restarting {
-    /// Under an id of the server's choice; true where absent.
+    /// Restart under a generated ID. Defaults to true.
     restart_with_new_instance_id: Option<bool>,
 }
 
-/// Which entities, and what of them.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query, rename_all = "camelCase")]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Entities {
-    /// Their states; false where absent.
+    /// Include entity states. Defaults to false.
     fetch_state: Option<bool>,
-    /// Changed then or later: a date, with or without time and offset.
+    /// Modified at or after this date. Time and offset are optional.
     last_operation_time_from: Option<String>,
-    /// Changed then or before.
+    /// Modified at or before this date.
     last_operation_time_to: Option<String>,
-    /// Entities on the page; 100 where absent, never more than 1,000.
+    /// Page size. Defaults to 100 and is capped at 1,000.
     #[param(minimum = 1)]
     top: Option<u64>,
 }
 
-/// What an entity is to do.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Operation {
-    /// The operation's name; without one where absent.
+    /// Operation name. Defaults to the empty string.
     #[param(max_length = 1024)]
     op: Option<String>,
 }
@@ -180,7 +166,7 @@ fn build() -> utoipa::openapi::OpenApi {
     super::TABLE.describe(Api::openapi(), &[&Errors, &Bounds, &EmptyIsAbsent, &ForGenerators])
 }
 
-/// A flag or a number may be empty, and is absent then. Texts say that in their patterns.
+/// Allows empty flags and numbers, which count as absent. String patterns already allow this.
 struct EmptyIsAbsent;
 
 impl Modify for EmptyIsAbsent {
@@ -199,7 +185,7 @@ impl Modify for EmptyIsAbsent {
 static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
 
-/// The description as JSON.
+/// The OpenAPI document as JSON.
 pub(in crate::http) fn document() -> &'static str {
     &DOCUMENT
 }
@@ -210,8 +196,12 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// This description.
-#[utoipa::path(get, path = "/runtime/webhooks/durabletask/openapi.json", tag = "description", operation_id = "openapi", responses((status = 200, body = serde_json::Value)))]
+/// Returns this OpenAPI document.
+#[utoipa::path(
+    get, path = "/runtime/webhooks/durabletask/openapi.json",
+    tag = "description", operation_id = "openapi",
+    responses((status = 200, body = serde_json::Value))
+)]
 async fn show() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], document()).into_response()
 }

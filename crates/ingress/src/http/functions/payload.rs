@@ -1,6 +1,6 @@
-//! What this API's JSON looks like, field by field as Durable Functions sends it.
+//! Response bodies in the Durable Functions format.
 //!
-//! Not here: histories (`history`). Times have no fractions and values are the stored JSON.
+//! Times are truncated to seconds. Payloads are the stored JSON.
 
 use api::{Instance, Status, percent_encode};
 use axum::Json as JsonBody;
@@ -18,11 +18,10 @@ use crate::http::convert::stored_json;
 
 /// The connection of a call that names none.
 const CONNECTION: &str = "Storage";
-/// Seconds after which somebody who has just started an instance may look at it.
+/// `Retry-After` of a start response, in seconds.
 const STARTED_RETRY: &str = "10";
 
-/// Where to ask about an instance and to act on it. `{eventName}` and `{text}` are for the caller to
-/// fill in.
+/// Management URLs of an instance. The caller replaces `{eventName}` and `{text}`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct CheckStatus {
@@ -67,7 +66,7 @@ fn common_query(call: &Call) -> String {
     query
 }
 
-/// The answer to a start: accepted, and where to look.
+/// The 202 response to a start.
 pub(super) fn started(call: &Call, id: &InstanceId) -> Response {
     let body = CheckStatus::of(call, id);
     let headers = [
@@ -77,7 +76,7 @@ pub(super) fn started(call: &Call, id: &InstanceId) -> Response {
     (StatusCode::ACCEPTED, headers, JsonBody(body)).into_response()
 }
 
-/// An instance as it stands.
+/// The status of an instance.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct InstanceStatus {
@@ -88,7 +87,7 @@ pub(crate) struct InstanceStatus {
     input: Option<Box<RawValue>>,
     #[schema(value_type = Option<serde_json::Value>)]
     custom_status: Option<Box<RawValue>>,
-    /// What it returned; the message of its failure where it failed.
+    /// The output, or the failure message of a failed instance.
     #[schema(value_type = Option<serde_json::Value>)]
     output: Option<Box<RawValue>>,
     created_time: String,
@@ -120,7 +119,6 @@ pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The word for a status.
 pub(super) fn runtime_status(status: Status) -> &'static str {
     match status {
         Status::Pending => "Pending",
@@ -139,7 +137,7 @@ fn to_the_second(time: &str) -> String {
     }
 }
 
-/// How many instances went.
+/// The number of purged instances.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PurgeResult {

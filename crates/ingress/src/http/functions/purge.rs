@@ -1,6 +1,6 @@
-//! Removing finished instances: one, or all that pass a filter.
+//! Handlers that purge finished instances.
 //!
-//! A filter needs `createdTimeFrom`, so that nobody removes everything by leaving it out.
+//! A filter requires `createdTimeFrom`, so that an empty filter cannot purge everything.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +30,10 @@ use crate::http::routes::instances::not_found;
 use crate::http::server_errors::unavailable;
 use crate::http::{App, guard};
 
-/// Purges of one request that are under way together.
+/// Concurrent purges per request.
 const AT_ONCE: usize = 64;
-/// After this long a purge by filter answers with what it has done so far: callers and proxies give a
-/// request up at some time, and then nobody knows. The same request goes on.
+/// After this long, a filtered purge returns its partial count before a client or proxy times out. Repeating
+/// the request continues the purge.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
 pub(super) fn routes() -> Vec<Route> {
@@ -44,7 +44,12 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Removes a finished instance and its history.
-#[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances/{id}", tag = "instances", operation_id = "purge", params(("id" = String, Path), super::openapi::Addressing), responses((status = 200, body = PurgeResult)))]
+#[utoipa::path(
+    delete, path = "/runtime/webhooks/durabletask/instances/{id}",
+    tag = "instances", operation_id = "purge",
+    params(("id" = String, Path), super::openapi::Addressing),
+    responses((status = 200, body = PurgeResult))
+)]
 async fn one(State(app): State<App>, call: Call, request: Request) -> Result<JsonBody<PurgeResult>, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Purge, Resource::Instance(&hub, &id))?;
@@ -63,7 +68,7 @@ async fn one(State(app): State<App>, call: Call, request: Request) -> Result<Jso
     }
 }
 
-/// Of a purge by filter.
+/// The parameters that a filtered purge accepts.
 const PARAMETERS: [&str; 7] = [
     "createdTimeFrom",
     "createdTimeTo",
@@ -74,8 +79,13 @@ const PARAMETERS: [&str; 7] = [
     "code",
 ];
 
-/// Removes the finished instances that pass a filter.
-#[utoipa::path(delete, path = "/runtime/webhooks/durabletask/instances", tag = "instances", operation_id = "purgeMany", params(super::openapi::Addressing, super::openapi::Purging), responses((status = 200, body = PurgeResult, description = "How many went; where there are more than could be removed in time, ask again")))]
+/// Purges the finished instances that match a filter.
+#[utoipa::path(
+    delete, path = "/runtime/webhooks/durabletask/instances",
+    tag = "instances", operation_id = "purgeMany",
+    params(super::openapi::Addressing, super::openapi::Purging),
+    responses((status = 200, body = PurgeResult, description = "The number purged. Repeat the request if it reached its time limit"))
+)]
 async fn many(
     State(app): State<App>,
     call: Call,
@@ -93,7 +103,7 @@ async fn many(
             app.note("purge", &hub, format!("begun: {filter:?}")).await?;
             let purged = purge_all(&app, hub.clone(), filter).await;
             if let Err(why) = &purged {
-                // The caller is told why it broke off, also where the audit log does not answer either.
+                // Return the original error even if the audit log is also unavailable.
                 drop(app.note("purge-broke-off", &hub, why.detail().to_owned()).await);
             }
             let count = purged.map_err(Problem::after_change)?;
@@ -105,7 +115,7 @@ async fn many(
         None => 0,
     };
     if instances_deleted == 0 {
-        let detail = "no finished instance passes the filter";
+        let detail = "no finished instance matches the filter";
         return Err(Problem::new(&codes::INSTANCE_NOT_FOUND, detail).into());
     }
     Ok(JsonBody(PurgeResult { instances_deleted }))

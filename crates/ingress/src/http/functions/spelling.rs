@@ -1,14 +1,13 @@
-//! Paths as Durable Functions takes them: in any letter case, and with a slash at the end.
+//! Normalizes letter case and trailing slashes in paths, as Durable Functions does.
 //!
-//! Its client libraries list and purge at `instances/`, and take a 404 for "nothing to purge". Not here: parameters,
-//! whose names `call` reads in any case.
+//! Its clients list and purge at `instances/` and would read a 404 as "nothing to purge".
 
 use axum::extract::Request;
 use http::{Method, Uri};
 
 use super::{BASE, TABLE};
 
-/// A request with its path as the router knows it, where it is one of this API.
+/// Rewrites a Durable Functions path to its canonical form.
 pub(in crate::http) async fn as_routed(mut request: Request) -> Request {
     if let Some(uri) = respelt(request.method(), request.uri()) {
         *request.uri_mut() = uri;
@@ -20,7 +19,7 @@ fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
     let path = uri.path();
     path.get(..BASE.len()).filter(|base| base.eq_ignore_ascii_case(BASE))?;
     let mut said: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
-    // So the client libraries signal an entity whose key is empty. A `GET` there is a list.
+    // Clients signal an entity with an empty key this way. A `GET` on the same path is a list.
     if method == Method::POST
         && path.ends_with('/')
         && filled(&format!("{BASE}/entities/{{name}}"), &said).is_some()
@@ -38,7 +37,7 @@ fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-/// A route with these segments for its variables, if the others are its own.
+/// Fills a route's variables from the segments, if its fixed segments match.
 fn filled(route: &str, said: &[&str]) -> Option<String> {
     if route.split('/').count() != said.len() {
         return None;

@@ -1,7 +1,6 @@
-//! Starting an instance, and waiting for it where the caller wants to.
+//! Handlers that start an instance and optionally wait for it.
 //!
-//! An id whose instance has finished may be used again, as in Durable Functions; one that is at work
-//! is refused with 409.
+//! As in Durable Functions, a finished instance's ID can be reused. An active instance's ID gives 409.
 
 use std::time::Duration;
 
@@ -33,15 +32,27 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Starts an instance under an id of the server's choice. The body is its input: JSON, or nothing.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}", tag = "orchestrators", operation_id = "start", params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
+/// Starts an instance with a generated ID. The optional JSON body is its input.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/orchestrators/{name}",
+    tag = "orchestrators", operation_id = "start",
+    params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
+    request_body(content = Option<serde_json::Value>),
+    responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
+)]
 async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = parse_id(&app.backend.fresh_id())?;
     begin(app, call, id, content).await
 }
 
-/// Starts an instance under an id of the caller's choice.
-#[utoipa::path(post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}", tag = "orchestrators", operation_id = "startAs", params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting), request_body(content = Option<serde_json::Value>), responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "Its output, where it finished within `timeout`")))]
+/// Starts an instance with the given ID.
+#[utoipa::path(
+    post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}",
+    tag = "orchestrators", operation_id = "startAs",
+    params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
+    request_body(content = Option<serde_json::Value>),
+    responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
+)]
 async fn start_as(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
     let id = parse_new_id(call.part("id"))?;
     begin(app, call, id, content).await
@@ -84,10 +95,10 @@ pub(super) fn timeout(app: &App, call: &Call) -> Result<Option<Duration>, Refuse
     Ok(Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX).min(app.http.wait_max)))
 }
 
-/// The answer to a start: the instance's end, where that comes within `timeout`.
+/// Responds with the result if the instance finishes within `timeout`, or else with 202.
 pub(super) async fn waited(app: &App, call: &Call, id: InstanceId, timeout: Option<Duration>) -> Response {
     let Some(timeout) = timeout.filter(|_| !QueueRequest::is_queued()) else { return started(call, &id) };
-    // It has been started: whoever is told of a failure now starts a second one.
+    // The instance has started. An error now would make the caller start a second one.
     let found = app.wait(call.hub(), id.clone(), timeout).await.ok().flatten();
     let Some(instance) = found.filter(|instance| instance.status.is_final()) else {
         return started(call, &id);

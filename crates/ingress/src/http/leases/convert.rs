@@ -1,6 +1,4 @@
-//! Shapes of the API made from the catalog's leases.
-//!
-//! Not here: what the shapes mean (`super`).
+//! Converts leases and receipts to API types.
 
 use api::{
     HubLease, HubLeaseMove, HubOtherApps, HubOwnership, HubWorkerGrant, LeaseLogPosition, LeaseReceipt,
@@ -110,7 +108,7 @@ fn unsettled(write: &catalog::UnknownWrite) -> UnknownWrite {
     UnknownWrite { verb, instance, at: time(at.into()), node }
 }
 
-/// What a hub would find at another site; `changes`: those before.
+/// Converts a preflight result. `changes` supplies the downtime of the last handover.
 pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MovePreflight {
     let by_hand = |change: &&LeaseChange| {
         use LeaseCause::{FailBack, HandOver, Release, TakeOver};
@@ -125,7 +123,7 @@ pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MovePre
     }
 }
 
-/// What came of a change of a lease.
+/// Interprets the catalog's reply to a lease command.
 pub(in crate::http) fn changed(reply: Reply) -> Result<Lease, Problem> {
     let refusal = match reply {
         Reply::Lease(lease) => return Ok(lease),
@@ -136,7 +134,7 @@ pub(in crate::http) fn changed(reply: Reply) -> Result<Lease, Problem> {
         | Reply::Node(_)
         | Reply::Placement(_)
         | Reply::Noted => {
-            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog answered something else"));
+            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog returned an unexpected reply"));
         }
     };
     let code = match refusal {

@@ -1,7 +1,6 @@
-//! Begins a move of a lease and waits until it has ended, so that whoever asks is told what came of it.
+//! Starts a lease move and waits for its outcome.
 //!
-//! Not here: the steps in between, which whoever leads the catalog takes (`server::node::cluster`): if this
-//! node stops, the move goes on.
+//! The catalog leader drives the move, so it continues if this node stops.
 
 use std::time::Duration;
 
@@ -18,12 +17,12 @@ use super::convert;
 use crate::http::App;
 use crate::http::problem::Problem;
 
-/// After which time a move goes back, where nobody says.
+/// Default timeout of a move.
 const SECONDS_MAX: u32 = 30;
-/// How often the catalog is asked whether a move has ended.
+/// Interval for polling the catalog during a move.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Moves a lease, or says what a move would be.
+/// Runs the preflight checks and, unless it is a dry run, moves the lease.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {
     let status = app.backend.sight_of_lease(hub.to_owned()).await?;
     let (cause, target) = handover::choose_target(&status, hub, &new)?;
@@ -35,13 +34,13 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
     };
     let Some(to) = to else {
         let detail =
-            format!("{hub} stays at {}: no other site can have it", describe_owner(status.lease.party()));
+            format!("{hub} stays at {}: no other site is eligible", describe_owner(status.lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     };
     let app_after = new.app.as_ref().unwrap_or(&status.lease.app).clone();
     let party = Party { site: &to, app: &app_after };
     let mut found = handover::check_site_eligible(&status, party);
-    // Where nobody is there, partitions need not be asked.
+    // Skip querying the partitions if the move is already blocked or is forced.
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
         let prospect = app.backend.prospect(hub.to_owned(), (to.clone(), app_after.clone())).await?;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
@@ -66,10 +65,10 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         return Ok(moved);
     }
     if !moved.allowed && new.mode == MoveMode::Checked {
-        let detail = format!("{hub} does not go to {}: {}", describe_owner(party), moved.blockers.join("; "));
+        let detail = format!("cannot move {hub} to {}: {}", describe_owner(party), moved.blockers.join("; "));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     }
-    // Partitions have not been asked then, so more may speak against it than is known.
+    // Audit every forced move: without the partition checks, there may be unknown blockers.
     if new.mode == MoveMode::Forced {
         app.note(
             "force-lease",
@@ -95,7 +94,7 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
     Ok(moved)
 }
 
-/// Who asks: as was proved, or as he says where no proof is asked for.
+/// The authenticated caller's name, or the claimed one on an unauthenticated listener.
 fn requester(app: &App, says: String) -> Result<String, Problem> {
     Ok(match app.caller()? {
         Principal::Local => says,
@@ -103,7 +102,7 @@ fn requester(app: &App, says: String) -> Result<String, Problem> {
     })
 }
 
-/// Begins a move and waits for its end, for as long as a request may wait: no receipt, if it goes on then.
+/// Starts a move and waits up to `http.wait_max`. There is no receipt if it is still in progress.
 async fn execute(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseChange>), Problem> {
     let (hub, operation) = (HubId(command.hub), command.operation.clone());
     let (to, app_wanted) = (command.to.clone(), command.app.clone());
@@ -113,17 +112,23 @@ async fn execute(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseCh
     let (lease, receipt) = ended.map_err(Problem::after_change)?;
     match LeaseCause::try_from(receipt.cause) {
         Ok(LeaseCause::GivenUp | LeaseCause::Expired) => {
-            let why =
-                if receipt.cause() == LeaseCause::Expired { "it took too long" } else { "it was given up" };
+            let why = if receipt.cause() == LeaseCause::Expired {
+                "the move timed out"
+            } else {
+                "the move was aborted"
+            };
             let detail =
                 format!("{why}; the owner is {}, epoch {}", describe_owner(lease.party()), lease.epoch);
             Err(Problem::new(&codes::LEASE_WENT_BACK, detail))
         }
-        // A move that takes the place of another ends what that had begun.
+        // Another move superseded this one and completed it with a different target.
         Ok(_) | Err(_)
             if receipt.to != to || app_wanted.as_ref().is_some_and(|app| receipt.to_app != *app) =>
         {
-            let detail = format!("it was lost on the way; the owner is {}", describe_owner(lease.party()));
+            let detail = format!(
+                "the move ended at a different target; the owner is {}",
+                describe_owner(lease.party())
+            );
             Err(Problem::new(&codes::LEASE_WENT_BACK, detail))
         }
         Ok(_) | Err(_) => Ok((lease, Some(receipt))),
@@ -133,24 +138,26 @@ async fn execute(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseCh
 async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, LeaseChange), Problem> {
     loop {
         let (lease, changes) = app.backend.lease_and_changes(hub).await?;
-        // The lease decides: it is read first, so beside a receipt it may still be the one from before.
+        // Trust the lease rather than the receipt: it is read first and may predate the receipt.
         if lease.moving.as_ref().is_none_or(|moving| moving.operation != operation) {
             if let Some(receipt) = changes.into_iter().rfind(|change| change.operation == operation) {
                 return Ok((lease, receipt));
             }
-            let detail =
-                format!("another move took its place; the lease is at {}", describe_owner(lease.party()));
+            let detail = format!(
+                "another move superseded this one; the lease is at {}",
+                describe_owner(lease.party())
+            );
             return Err(Problem::new(&codes::LEASE_WENT_BACK, detail));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Gives a move up: the lease goes back to its owner.
+/// Aborts a move. The lease returns to its owner.
 pub(super) async fn abort(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
     let LeaseStatus { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
     if lease.moving.is_none() {
-        let detail = format!("{hub} is not on its way: its owner is {}", describe_owner(lease.party()));
+        let detail = format!("{hub} has no move in progress: its owner is {}", describe_owner(lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
     }
     let command = MoveLease {
@@ -164,21 +171,21 @@ pub(super) async fn abort(app: &App, hub: &str, by: String) -> Result<Lease, Pro
     change(app, Command::MoveLease(command)).await
 }
 
-/// Changes what the catalog says, under the name of who asks.
+/// Proposes a lease command, audited under the caller's name.
 pub(super) async fn change(app: &App, command: Command) -> Result<Lease, Problem> {
     app.backend.change_lease(audited(app.caller()?.name(), command)).await
 }
 
-/// Brings a hub to the site of this node, and answers when it is there.
+/// Moves a hub to this node's site and waits for completion.
 pub(in crate::http) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Problem> {
     let new = NewLeaseMove { by: by.to_owned(), ..NewLeaseMove::default() };
-    let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "it is still on its way");
+    let unended = || Problem::new(&codes::OUTCOME_UNKNOWN, "the move is still in progress");
     let failed = match move_lease(app, hub, new).await {
         Ok(moved) if moved.receipt.is_some() => return Ok(()),
         Ok(_) => return Err(unended()),
         Err(failed) => failed,
     };
-    // It may have been here, or come by the move of somebody else.
+    // The hub may already be here, or another request may be moving it here.
     match tokio::time::timeout(app.http.wait_max, arrives(app, hub)).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Ok(false) | Err(_)) => Err(failed),
@@ -186,7 +193,7 @@ pub(in crate::http) async fn take_over(app: &App, hub: &str, by: &str) -> Result
     }
 }
 
-/// Waits while a hub is on its way to the site of this node; whether it is there then.
+/// Waits for a move to this node's site. Returns whether the site then owns the hub.
 async fn arrives(app: &App, hub: &str) -> Result<bool, Problem> {
     loop {
         let LeaseStatus { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;

@@ -1,8 +1,4 @@
-//! Leases in the API: which site owns a task hub, and moving it.
-//!
-//! `routes` are the handlers, `plan` says whether a move would do, `moving` begins one and waits for its end,
-//! `policy` is what operators want.
-//! Not here: what may become of a lease (`engine::catalog`).
+//! Handlers for app leases. The checks are in `server::admin::{handover, lease_policy}`.
 
 mod handover;
 

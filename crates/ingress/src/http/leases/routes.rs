@@ -1,6 +1,4 @@
-//! The handlers about leases.
-//!
-//! Not here: shapes (`super`), and what speaks against a move (`plan`).
+//! Handlers for app leases.
 
 use api::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SCHEMA};
 use axum::Json as JsonBody;
@@ -23,7 +21,7 @@ use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
 
-/// How often a policy is given to the catalog where the lease moves on meanwhile.
+/// Attempts to set a policy while the lease changes concurrently.
 const POLICY_TRIES_MAX: usize = 5;
 
 pub(in crate::http) fn routes() -> Vec<Route> {
@@ -37,16 +35,26 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// Which site owns a task hub.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease", tag = "lease", operation_id = "showLease", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+/// Returns a task hub's app lease.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/lease",
+    tag = "lease", operation_id = "showLease",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = HubLease))
+)]
 async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let status = app.backend.sight_of_lease(hub.clone()).await?;
     Ok(JsonBody(convert::lease(&status.lease, &hub)))
 }
 
-/// The receipts of a task hub's changes of owner.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/lease/changes", tag = "lease", operation_id = "listLeaseChanges", params(("hub" = String, Path)), responses((status = 200, body = LeaseReceiptList)))]
+/// Lists the receipts of lease changes.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/lease/changes",
+    tag = "lease", operation_id = "listLeaseChanges",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = LeaseReceiptList))
+)]
 async fn changes(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -58,8 +66,16 @@ async fn changes(
     Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes }))
 }
 
-/// Moves a task hub to another site or app, and answers when it is there; 202 where it is still on its way.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "moveLease", request_body = NewLeaseMove, params(("hub" = String, Path)), responses((status = 200, body = LeaseMoved), (status = 202, body = LeaseMoved)))]
+/// Moves the lease to another site or app.
+///
+/// Waits for completion, or returns 202 if the move is still in progress.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/lease/move",
+    tag = "lease", operation_id = "moveLease",
+    request_body = NewLeaseMove,
+    params(("hub" = String, Path)),
+    responses((status = 200, body = LeaseMoved), (status = 202, body = LeaseMoved))
+)]
 async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -67,7 +83,7 @@ async fn start(
 ) -> Result<Response, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     if new.seconds_max.is_some_and(|seconds| !(1..=3_600).contains(&seconds)) {
-        return Err(Problem::new(&codes::BODY_INVALID, "seconds_max is not 1 to 3600"));
+        return Err(Problem::new(&codes::BODY_INVALID, "seconds_max must be 1 to 3600"));
     }
     let is_dry = new.mode == MoveMode::DryRun;
     let moved = handover::move_lease(&app, &hub, new).await?;
@@ -75,16 +91,31 @@ async fn start(
     Ok((status, JsonBody(moved)).into_response())
 }
 
-/// Gives up a move that is under way: the task hub goes back to its owner.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/lease/move", tag = "lease", operation_id = "giveUpLeaseMove", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+/// Aborts the move in progress.
+///
+/// The lease returns to its owner.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}/lease/move",
+    tag = "lease", operation_id = "giveUpLeaseMove",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = HubLease))
+)]
 async fn abort(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let lease = handover::abort(&app, &hub, String::new()).await?;
     Ok(JsonBody(convert::lease(&lease, &hub)))
 }
 
-/// Says what a task hub's operators want of its lease; what is left out stays as it is.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/policy", tag = "lease", operation_id = "setLeasePolicy", request_body = NewLeasePolicy, params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+/// Changes the lease policy.
+///
+/// Omitted fields are unchanged.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/lease/policy",
+    tag = "lease", operation_id = "setLeasePolicy",
+    request_body = NewLeasePolicy,
+    params(("hub" = String, Path)),
+    responses((status = 200, body = HubLease))
+)]
 async fn policy(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -97,16 +128,16 @@ async fn policy(
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
     let is_dry = new.dry_run;
     let wanted = merge_policy(lease.policy.clone(), new, app.backend.wall())?;
-    // A site that has lost its last node can still be taken out; a slip in a name would pass for done.
+    // A site without nodes can still be removed from the policy, but a typo must not look like success.
     if wanted == lease.policy {
         taken_back.iter().try_for_each(|site| check_site(&layout, site))?;
     }
     check_new_sites(&layout, &lease.policy, &wanted)?;
     if asked_by(&wanted).is_some_and(|url| Some(url) != asked_by(&lease.policy)) {
-        // Nodes post to it from where they stand, and that is no task hub's own.
+        // Nodes call this URL from inside their network, which needs cluster-wide permission.
         app.allow(Action::Administer, Resource::Node)?;
     }
-    // Where it is so already nothing is changed: a locked cluster refuses that, and whoever drains a site goes on.
+    // A no-op succeeds even in a locked cluster, so that a site drain can proceed.
     if wanted != lease.policy {
         check_unlocked(&layout)?;
     }
@@ -125,8 +156,7 @@ fn asked_by(policy: &LeasePolicy) -> Option<&str> {
     policy.fail_back.as_ref().map(|back| back.ask.as_str()).filter(|url| !url.is_empty())
 }
 
-/// Puts another policy in the place of the one that was read. What else has become of the lease since then is no
-/// reason against it: the cluster moves leases by itself.
+/// Replaces the policy that was read. Retries if only the rest of the lease changed, as in an automatic move.
 async fn set_policy(
     app: &App,
     layout: &Layout,
@@ -150,8 +180,15 @@ async fn set_policy(
     }
 }
 
-/// Approves that a task hub goes back to the site that it prefers. It goes as soon as every other gate is open.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/lease/approve", tag = "lease", operation_id = "approveLeaseReturn", params(("hub" = String, Path)), responses((status = 200, body = HubLease)))]
+/// Approves a pending failback.
+///
+/// It starts once all other conditions hold.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/lease/approve",
+    tag = "lease", operation_id = "approveLeaseReturn",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = HubLease))
+)]
 async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let lease = app.backend.sight_of_lease(hub.clone()).await?.lease;

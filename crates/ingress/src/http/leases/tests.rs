@@ -1,6 +1,4 @@
-//! Leases over HTTP, of a made-up cluster of three sites whose catalog carries moves out at once.
-//!
-//! Not here: what the catalog refuses (`engine`).
+//! Tests lease routes against a fake three-site cluster whose moves complete immediately.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -158,7 +156,7 @@ async fn a_hub_is_handed_over_to_another_app_where_it_is() {
     assert_eq!((&moved["receipt"]["from_app"], &moved["receipt"]["to_app"]), (&Value::Null, &json!("shop")));
     let (status, problem) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
-    let detail = r#"orders does not go to site "east", app "shop": it is at site "east", app "shop" already"#;
+    let detail = r#"cannot move orders to site "east", app "shop": it is at site "east", app "shop" already"#;
     assert_eq!(problem["detail"], detail);
     let (_, moved) = ask(&api, "POST", path, json!({ "to": "west" })).await;
     assert_eq!(moved["receipt"]["to_app"], "shop", "it keeps its app");
@@ -173,7 +171,7 @@ async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
     let path = "/api/v1/hubs/orders/lease/move";
     let (status, dry) = ask(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
     assert_eq!((status, &dry["go"]), (200, &json!(false)));
-    assert_eq!(dry["against"], json!([r#"none of the 1 nodes at site "north" answers"#]));
+    assert_eq!(dry["against"], json!([r#"none of the 1 nodes at site "north" is reachable"#]));
     assert_eq!(
         dry["notes"],
         json!([r#"1 of 2 partitions have no replica at site "north" and are led elsewhere"#])
@@ -182,7 +180,7 @@ async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
     assert_eq!(
         problem["detail"],
-        r#"orders does not go to site "south": no node is at site "south"; there are site "east", site "north", site "west""#
+        r#"cannot move orders to site "south": no node is at site "south"; the cluster has site "east", site "north", site "west""#
     );
     assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 1);
     assert_eq!(ask(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
@@ -212,10 +210,13 @@ async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists()
     let prospect = Preflight { untaken: untaken.into(), activities: 3, ..Preflight::default() };
     let api = Api::new(Fake::leased(Leased { prospect, ..Leased::default() }));
     let path = "/api/v1/hubs/orders/lease/move";
-    let why = r#"no worker at site "west" takes orchestration "Order" version "2", activity "Pay""#;
+    let why = r#"no worker at site "west" handles orchestration "Order" version "2", activity "Pay""#;
     let (_, dry) = ask(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
     assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])), "{dry}");
-    assert_eq!(dry["notes"][1], "3 activities go on where they are, and their results count");
+    assert_eq!(
+        dry["notes"][1],
+        "3 running activities will finish where they are, and their results will be accepted"
+    );
     assert_eq!(dry["prospect"]["without_worker"][0], r#"orchestration "Order" version "2""#);
     let (status, problem) = ask(&api, "POST", path, json!({ "to": "west" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "what a dry run refuses is refused");
@@ -259,7 +260,7 @@ async fn a_move_that_does_not_arrive_is_no_success() {
     let api = Api::new(Fake::leased(leased));
     let (status, problem) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", Value::Null).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2066")));
-    assert_eq!(problem["detail"], r#"it took too long; the owner is site "east", epoch 3"#);
+    assert_eq!(problem["detail"], r#"the move timed out; the owner is site "east", epoch 3"#);
 }
 
 #[tokio::test]
@@ -339,7 +340,7 @@ async fn every_operation_answers_whoever_is_given_work() {
             "shop"
         );
         let (status, problem) = ask(&api, "DELETE", &path("/move"), Value::Null).await;
-        let told = r#"orders is not on its way: its owner is site "east""#;
+        let told = r#"orders has no move in progress: its owner is site "east""#;
         assert_eq!((status, &problem["detail"]), (409, &json!(told)));
     }
 }
@@ -391,12 +392,12 @@ async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
     let api = Api::new(Fake::default());
     let (policy, to_west) = ("/api/v1/hubs/orders/lease/policy", json!({ "to": "west", "mode": "dry_run" }));
     let (status, problem) = ask(&api, "POST", policy, json!({ "drain": "wset" })).await;
-    let why = r#"no node is at site "wset"; there are "east", "north", "west""#;
+    let why = r#"no node is at site "wset"; known sites: "east", "north", "west""#;
     assert_eq!((status, &problem["detail"]), (422, &json!(why)));
     let (_, lease) = ask(&api, "POST", policy, json!({ "drain": "west" })).await;
     assert_eq!(lease["drained"], json!(["west"]));
     let (_, dry) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", to_west.clone()).await;
-    let why = r#"site "west" is drained, until `outlast lease resume west`"#;
+    let why = r#"site "west" is drained; run `outlast lease resume west` first"#;
     assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])));
     let (_, lease) = ask(&api, "POST", policy, json!({ "resume": "west" })).await;
     assert_eq!(lease["drained"], Value::Null);

@@ -64,7 +64,7 @@ async fn a_started_instance_is_shown_listed_counted_held_ended_and_purged() {
         client.call("POST", &format!("{one}/suspend"), Some(json!({"reason": "audit"}))).await.1["changed"],
         true
     );
-    assert_eq!(client.get(&one).await.1["waiting_for"]["detail"], "somebody who resumes it: audit");
+    assert_eq!(client.get(&one).await.1["waiting_for"]["detail"], "a resume request: audit");
     assert_eq!(client.call("POST", &format!("{one}/resume"), None).await.1["changed"], true);
     assert_eq!(client.call("DELETE", &one, None).await.1["code"], "OL-2013");
     for id in ["b", "c"] {

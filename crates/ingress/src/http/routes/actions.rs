@@ -1,7 +1,7 @@
-//! What is done to an instance: events, suspend, resume, terminate, purge, and begin again.
+//! Handlers for operations on an instance.
 //!
-//! Each is one command, answered once it is durable. Doing what is done already is no error:
-//! `changed` says whether this request did it.
+//! Each proposes one command and responds once it is durable. Repeating an operation is not an error;
+//! `changed` reports whether this request had an effect.
 
 use api::{Done, PurgeQuery, Purged, Reason, RewindQuery, SCHEMA, Termination, WriteQueued};
 use axum::Json as JsonBody;
@@ -23,11 +23,11 @@ use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
 use crate::http::route_table::{Route, declare_routes};
 
-/// The parameters that `Idempotency-Key` becomes.
+/// Describes the header in OpenAPI.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(in crate::http) struct Idempotency {
-    /// Repeats of a request with the same key are carried out once; remembered for 10 minutes.
+    /// Requests with the same key are applied once. Keys are remembered for 10 minutes.
     #[param(rename = "Idempotency-Key", min_length = 1, max_length = 128, pattern = "^[!-~]([ -~]*[!-~])?$")]
     #[expect(dead_code, reason = "describes the header; `extract::Repeat` reads it")]
     key: Option<String>,
@@ -45,8 +45,16 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Delivers an external event. It is kept until the instance's code awaits it.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}", tag = "instances", operation_id = "raiseEvent", params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Idempotency, WhenUnreachable), request_body(content = Option<serde_json::Value>, description = "The event's data: any JSON"), responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+/// Raises an external event.
+///
+/// It is buffered until the orchestration awaits it.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}",
+    tag = "instances", operation_id = "raiseEvent",
+    params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Idempotency, WhenUnreachable),
+    request_body(content = Option<serde_json::Value>, description = "The event's data: any JSON"),
+    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
+)]
 async fn raise(
     State(app): State<App>,
     path: InstancePath,
@@ -63,8 +71,14 @@ async fn raise(
     done(&app, path, command).await
 }
 
-/// Holds an instance: its code takes no more turns until it is resumed.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/suspend", tag = "instances", operation_id = "suspendInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Reason>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+/// Suspends an instance.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/suspend",
+    tag = "instances", operation_id = "suspendInstance",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
+    request_body = Option<Reason>,
+    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
+)]
 async fn suspend(
     State(app): State<App>,
     path: InstancePath,
@@ -79,8 +93,14 @@ async fn suspend(
     done(&app, path, command).await
 }
 
-/// Lets a suspended or stuck instance go on.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/resume", tag = "instances", operation_id = "resumeInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Reason>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+/// Resumes a suspended or stuck instance.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/resume",
+    tag = "instances", operation_id = "resumeInstance",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
+    request_body = Option<Reason>,
+    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
+)]
 async fn resume(
     State(app): State<App>,
     path: InstancePath,
@@ -95,8 +115,13 @@ async fn resume(
     done(&app, path, command).await
 }
 
-/// Begins a finished instance anew: same id, name, version, input and tags.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/restart", tag = "instances", operation_id = "restartInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency), responses((status = 200, body = Done)))]
+/// Restarts a finished instance with the same ID, name, version, input and tags.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/restart",
+    tag = "instances", operation_id = "restartInstance",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    responses((status = 200, body = Done))
+)]
 async fn restart(
     State(app): State<App>,
     path: InstancePath,
@@ -110,8 +135,16 @@ async fn restart(
     done(&app, path, command).await
 }
 
-/// Lets a failed instance try its failed steps again; what succeeded is not done again.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind", tag = "instances", operation_id = "rewindInstance", params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency), request_body = Option<Reason>, responses((status = 200, body = Done)))]
+/// Retries the failed steps of a failed instance.
+///
+/// Completed steps do not run again.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
+    tag = "instances", operation_id = "rewindInstance",
+    params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
+    request_body = Option<Reason>,
+    responses((status = 200, body = Done))
+)]
 async fn rewind(
     State(app): State<App>,
     path: InstancePath,
@@ -128,8 +161,14 @@ async fn rewind(
     done(&app, path, command).await
 }
 
-/// Ends an instance, and its sub-orchestrations unless `recursive` is false.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances/{id}/terminate", tag = "instances", operation_id = "terminateInstance", params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable), request_body = Option<Termination>, responses((status = 200, body = Done), (status = 202, body = WriteQueued)))]
+/// Terminates an instance and, by default, its sub-orchestrations.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/terminate",
+    tag = "instances", operation_id = "terminateInstance",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
+    request_body = Option<Termination>,
+    responses((status = 200, body = Done), (status = 202, body = WriteQueued))
+)]
 async fn terminate(
     State(app): State<App>,
     path: InstancePath,
@@ -146,8 +185,13 @@ async fn terminate(
     done(&app, path, command).await
 }
 
-/// Removes a finished instance and its history.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/instances/{id}", tag = "instances", operation_id = "purgeInstance", params(("hub" = String, Path), ("id" = String, Path), PurgeQuery, WhenUnreachable), responses((status = 200, body = Purged), (status = 202, body = WriteQueued)))]
+/// Purges a finished instance and its history.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}/instances/{id}",
+    tag = "instances", operation_id = "purgeInstance",
+    params(("hub" = String, Path), ("id" = String, Path), PurgeQuery, WhenUnreachable),
+    responses((status = 200, body = Purged), (status = 202, body = WriteQueued))
+)]
 async fn purge(
     State(app): State<App>,
     path: InstancePath,
@@ -171,7 +215,7 @@ async fn purge(
     }
 }
 
-/// Why nothing was purged: there is no such instance, or it goes on.
+/// Distinguishes a missing instance from an unfinished one.
 async fn not_purged(app: &App, hub: String, id: InstanceId) -> Result<Problem, Problem> {
     Ok(match app.backend.instance(hub, id.clone()).await? {
         Some(_) => {
@@ -192,7 +236,6 @@ async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBod
     Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed }))
 }
 
-/// A refusal of the partition as a problem.
 pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
     let id = id.as_str();
     match refusal {
@@ -200,18 +243,18 @@ pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
             Problem::new(&codes::INSTANCE_NOT_FOUND, format!("there is no instance {id:?} in this task hub"))
         }
         Refusal::InstanceExists => {
-            Problem::new(&codes::INSTANCE_EXISTS, format!("there is an instance {id:?} already"))
+            Problem::new(&codes::INSTANCE_EXISTS, format!("instance {id:?} already exists"))
         }
-        Refusal::StaleWorkItem => Problem::new(&codes::STALE_WORK_ITEM, "the work item is another one's"),
+        Refusal::StaleWorkItem => Problem::new(&codes::STALE_WORK_ITEM, "the work item was reassigned"),
         Refusal::InboxFull => {
-            Problem::new(&codes::INBOX_FULL, format!("instance {id:?} takes no more events for now"))
+            Problem::new(&codes::INBOX_FULL, format!("the inbox of instance {id:?} is full"))
         }
         Refusal::MailboxFull => {
-            Problem::new(&codes::MAILBOX_FULL, format!("entity {id:?} takes no more operations for now"))
+            Problem::new(&codes::MAILBOX_FULL, format!("the mailbox of entity {id:?} is full"))
         }
         Refusal::TooManySchedules => Problem::new(
             &codes::SCHEDULES_FULL,
-            format!("a partition keeps at most {SCHEDULES_MAX} schedules, and that of {id:?} has them"),
+            format!("the partition of {id:?} has reached its limit of {SCHEDULES_MAX} schedules"),
         ),
         Refusal::ScheduleChanged => {
             Problem::new(&codes::SCHEDULE_CHANGED, format!("schedule {id:?} was changed since it was read"))
@@ -233,7 +276,7 @@ pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
         }
         Refusal::PayloadMissing => Problem::new(
             &codes::TEXT_RESERVED,
-            "a name or a reason holds U+10FFFF and 72 digits, which name a large value",
+            "a name or reason contains U+10FFFF and 72 digits, a form reserved for payload references",
         ),
         Refusal::HistoryTooLarge => {
             let why = format!(

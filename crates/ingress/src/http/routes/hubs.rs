@@ -1,7 +1,7 @@
-//! Task hubs: list, create, delete so that it can be undone, bring back, remove for good.
+//! Handlers for task hubs.
 //!
-//! Deleting is two steps on purpose: the first keeps everything and can be undone,
-//! the second needs the name once more.
+//! Deletion has two steps: a reversible soft delete, then a permanent removal that requires repeating the
+//! name.
 
 use api::{DeleteHubQuery, Hub, HubList, NewHub, SCHEMA};
 use axum::Json as JsonBody;
@@ -29,19 +29,28 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// All task hubs.
-#[utoipa::path(get, path = "/api/v1/hubs", tag = "hubs", operation_id = "listHubs", responses((status = 200, body = HubList)))]
+/// Lists task hubs.
+#[utoipa::path(
+    get, path = "/api/v1/hubs",
+    tag = "hubs", operation_id = "listHubs",
+    responses((status = 200, body = HubList))
+)]
 async fn list(State(app): State<App>) -> Result<JsonBody<HubList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     Ok(JsonBody(HubList { schema: SCHEMA, hubs: app.backend.hubs().await? }))
 }
 
 /// Creates a task hub.
-#[utoipa::path(post, path = "/api/v1/hubs", tag = "hubs", operation_id = "createHub", request_body = NewHub, responses((status = 201, body = Hub)))]
+#[utoipa::path(
+    post, path = "/api/v1/hubs",
+    tag = "hubs", operation_id = "createHub",
+    request_body = NewHub,
+    responses((status = 201, body = Hub))
+)]
 async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Response, Problem> {
     app.allow(Action::Administer, Resource::Hub(&new.name))?;
     if new.partitions.is_some_and(|partitions| !(1..=1_024).contains(&partitions)) {
-        return Err(Problem::new(&codes::BODY_INVALID, "partitions is not 1 to 1024"));
+        return Err(Problem::new(&codes::BODY_INVALID, "partitions must be 1 to 1024"));
     }
     placement::check_new_hub_replicas(&new)?;
     if let Some(constraints) = &new.placement {
@@ -53,8 +62,13 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(hub)).into_response())
 }
 
-/// A task hub.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}", tag = "hubs", operation_id = "showHub", params(("hub" = String, Path), AgeMax), responses((status = 200, body = Hub)))]
+/// Returns a task hub.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}",
+    tag = "hubs", operation_id = "showHub",
+    params(("hub" = String, Path), AgeMax),
+    responses((status = 200, body = Hub))
+)]
 async fn show(
     State(app): State<App>,
     HubPath(name): HubPath,
@@ -69,8 +83,15 @@ async fn show(
     found.map(JsonBody).ok_or_else(|| not_found(&name))
 }
 
-/// Deletes a task hub; it can be brought back. With `final=true`, removes a deleted one for good.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}", tag = "hubs", operation_id = "deleteHub", params(("hub" = String, Path), DeleteHubQuery), responses((status = 200, body = Hub), (status = 204, description = "Removed for good")))]
+/// Soft-deletes a task hub.
+///
+/// With `final=true`, permanently removes a deleted hub.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}",
+    tag = "hubs", operation_id = "deleteHub",
+    params(("hub" = String, Path), DeleteHubQuery),
+    responses((status = 200, body = Hub), (status = 204, description = "Permanently removed"))
+)]
 async fn delete(
     State(app): State<App>,
     HubPath(name): HubPath,
@@ -83,15 +104,20 @@ async fn delete(
     }
     app.allow(Action::Recover, Resource::Hub(&name))?;
     if deletion.confirm.as_deref() != Some(name.as_str()) {
-        let detail = format!("to remove {name:?} for good, repeat its name as confirm={name}");
+        let detail = format!("to remove {name:?} permanently, repeat its name as confirm={name}");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
     app.backend.remove_hub(name, by).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Brings a deleted task hub back.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/undelete", tag = "hubs", operation_id = "undeleteHub", params(("hub" = String, Path)), responses((status = 200, body = Hub)))]
+/// Undeletes a soft-deleted task hub.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/undelete",
+    tag = "hubs", operation_id = "undeleteHub",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = Hub))
+)]
 async fn undelete(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
     app.backend.undelete_hub(name, app.caller()?.name().to_owned()).await.map(JsonBody)

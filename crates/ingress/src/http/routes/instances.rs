@@ -1,6 +1,6 @@
-//! Instances: start, list, show, history, wait.
+//! Handlers that start, list, read and wait for instances.
 //!
-//! Waiting is pushed by the node, never polled; a request holds nothing but itself.
+//! The node notifies a waiting request; nothing polls.
 
 use api::{
     History, Instance, InstanceList, InstanceQuery, NewInstance, PageQuery, SCHEMA, StartedInstance, Status,
@@ -31,7 +31,7 @@ use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::{App, cursor};
 use crate::request_id;
 
-/// The longest time to wait that is read at all.
+/// Largest `timeout` that parses.
 const WAIT_READABLE: std::time::Duration = std::time::Duration::from_secs(1_000_000);
 
 pub(super) fn routes() -> Vec<Route> {
@@ -44,9 +44,16 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Starts an instance. Without an id one is minted: the same for repeats with the same key, which are answered as the
-/// first was.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "startInstance", params(("hub" = String, Path), Idempotency, WhenUnreachable), request_body = NewInstance, responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued)))]
+/// Starts an instance.
+///
+/// Retries with the same idempotency key get the same ID and response.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/instances",
+    tag = "instances", operation_id = "startInstance",
+    params(("hub" = String, Path), Idempotency, WhenUnreachable),
+    request_body = NewInstance,
+    responses((status = 201, body = StartedInstance), (status = 202, body = WriteQueued))
+)]
 async fn start(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -58,7 +65,7 @@ async fn start(
         None => parse_id(&minted_id(&app, &hub, repeat.key.as_deref()))?,
     };
     app.allow(Action::Write, Resource::Instance(&hub, &id))?;
-    // Its path does not name the instance: the answer for another one must not be taken for this one's.
+    // The path lacks the instance ID, so scope the key to the instance explicitly.
     let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
     let command = start_command(&app, &id, new, request)?;
     if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
@@ -69,7 +76,7 @@ async fn start(
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(body)).into_response())
 }
 
-/// A repeat must reach the same partition, so its id may depend on nothing but the key.
+/// A retry must reach the same partition, so the ID depends only on the hub and key.
 fn minted_id(app: &App, hub: &str, key: Option<&str>) -> String {
     match key {
         Some(key) => blake3::hash(format!("{hub}\n{key}").as_bytes()).to_hex().chars().take(32).collect(),
@@ -129,12 +136,20 @@ fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
         let words: Vec<&str> =
             Status::ALL.into_iter().map(Status::as_str).chain([StatusFilter::STUCK]).collect();
         let shown: String = word.chars().take(32).collect();
-        Problem::new(&codes::PARAMETER_INVALID, format!("status: {shown:?} is none of {}", words.join(", ")))
+        Problem::new(
+            &codes::PARAMETER_INVALID,
+            format!("status: {shown:?} is not one of {}", words.join(", ")),
+        )
     })
 }
 
-/// A page of a task hub's instances.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances", tag = "instances", operation_id = "listInstances", params(("hub" = String, Path), InstanceQuery, AgeMax), responses((status = 200, body = InstanceList)))]
+/// Lists instances.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/instances",
+    tag = "instances", operation_id = "listInstances",
+    params(("hub" = String, Path), InstanceQuery, AgeMax),
+    responses((status = 200, body = InstanceList))
+)]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -152,8 +167,13 @@ async fn list(
     Ok(JsonBody(InstanceList { schema: SCHEMA, instances: page.instances, as_of, next }))
 }
 
-/// An instance with its input, output and custom status.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}", tag = "instances", operation_id = "showInstance", params(("hub" = String, Path), ("id" = String, Path), AgeMax), responses((status = 200, body = Instance)))]
+/// Returns an instance with its input, output and custom status.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/instances/{id}",
+    tag = "instances", operation_id = "showInstance",
+    params(("hub" = String, Path), ("id" = String, Path), AgeMax),
+    responses((status = 200, body = Instance))
+)]
 async fn show(
     State(app): State<App>,
     path: InstancePath,
@@ -165,8 +185,15 @@ async fn show(
     found.map(|instance| JsonBody(Instance { as_of, ..instance })).ok_or_else(|| not_found(&path.id))
 }
 
-/// Waits until an instance has finished: 200 then, 202 with the instance as it is after the timeout.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/wait", tag = "instances", operation_id = "waitForInstance", params(("hub" = String, Path), ("id" = String, Path), WaitQuery), responses((status = 200, body = Instance), (status = 202, body = Instance, description = "Not finished yet; ask again")))]
+/// Waits for an instance to finish.
+///
+/// On timeout, returns 202 with its current state.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/instances/{id}/wait",
+    tag = "instances", operation_id = "waitForInstance",
+    params(("hub" = String, Path), ("id" = String, Path), WaitQuery),
+    responses((status = 200, body = Instance), (status = 202, body = Instance, description = "Not finished yet; repeat the request"))
+)]
 async fn wait(
     State(app): State<App>,
     path: InstancePath,
@@ -183,8 +210,13 @@ async fn wait(
     Ok((status, JsonBody(instance)).into_response())
 }
 
-/// A page of an instance's history.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/instances/{id}/history", tag = "instances", operation_id = "showHistory", params(("hub" = String, Path), ("id" = String, Path), PageQuery, AgeMax), responses((status = 200, body = History)))]
+/// Returns a page of an instance's history.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/instances/{id}/history",
+    tag = "instances", operation_id = "showHistory",
+    params(("hub" = String, Path), ("id" = String, Path), PageQuery, AgeMax),
+    responses((status = 200, body = History))
+)]
 async fn history(
     State(app): State<App>,
     path: InstancePath,
@@ -203,14 +235,13 @@ async fn history(
     let mut page = found.ok_or_else(|| not_found(&path.id))?;
     page.as_of = as_of;
     if execution.is_some_and(|execution| execution != page.execution) {
-        // Continue-as-new and replacing begin a new history: page numbers of the old one mean nothing.
-        return Err(Problem::new(&codes::CURSOR_INVALID, "the instance has begun a new execution"));
+        // Continue-as-new and replacement start a new history, which invalidates the position.
+        return Err(Problem::new(&codes::CURSOR_INVALID, "the instance has started a new execution"));
     }
     page.next = page.next.map(|after| cursor::write(&name, &format!("{} {after}", page.execution)));
     Ok(JsonBody(page))
 }
 
-/// There is no such instance.
 pub(in crate::http) fn not_found(id: &InstanceId) -> Problem {
     Problem::new(
         &codes::INSTANCE_NOT_FOUND,

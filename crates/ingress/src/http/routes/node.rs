@@ -1,6 +1,4 @@
-//! The node itself: health, metrics, status, the API's own description.
-//!
-//! `/healthz` says that the process answers; `/readyz` that queries work.
+//! Handlers for probes, metrics, status and API documentation.
 
 use api::{NodeStatus, Status};
 use axum::Json as JsonBody;
@@ -29,27 +27,41 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// Whether the process answers.
-#[utoipa::path(get, path = "/healthz", tag = "node", operation_id = "health", responses((status = 200, body = String, content_type = "text/plain")))]
+/// Liveness probe: succeeds while the process responds.
+#[utoipa::path(
+    get, path = "/healthz",
+    tag = "node", operation_id = "health",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
 async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// Whether the node is ready: queries and commands work.
-#[utoipa::path(get, path = "/readyz", tag = "node", operation_id = "ready", responses((status = 200, body = String, content_type = "text/plain")))]
+/// Readiness probe: succeeds while the node can serve requests.
+#[utoipa::path(
+    get, path = "/readyz",
+    tag = "node", operation_id = "ready",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
 async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
     match (app.backend.is_ready(), app.backend.serves()) {
         (true, true) if app.backend.has_halted() => {
-            Err(Problem::new(&codes::LOG_POISONED, "the node's log has failed"))
+            Err(Problem::new(&codes::LOG_POISONED, "the node's write-ahead log has failed"))
         }
         (true, true) => Ok("ready\n"),
-        (true, false) => Err(Problem::new(&codes::NOT_SERVING, "the node hears no majority of the seeds")),
+        (true, false) => {
+            Err(Problem::new(&codes::NOT_SERVING, "the node cannot reach a quorum of seed nodes"))
+        }
         (false, _) => Err(Problem::new(&codes::NOT_READY, "the node is starting or stopping")),
     }
 }
 
-/// Metrics for Prometheus.
-#[utoipa::path(get, path = "/metrics", tag = "node", operation_id = "metrics", responses((status = 200, body = String, content_type = "text/plain")))]
+/// Returns Prometheus metrics.
+#[utoipa::path(
+    get, path = "/metrics",
+    tag = "node", operation_id = "metrics",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     // A scrape of a node that is not ready still gets everything else.
@@ -84,27 +96,44 @@ fn set_instances(app: &App, status: &NodeStatus) {
     }
 }
 
-/// The node's state.
-#[utoipa::path(get, path = "/api/v1/status", tag = "node", operation_id = "status", responses((status = 200, body = NodeStatus)))]
+/// Returns the status of the responding node.
+#[utoipa::path(
+    get, path = "/api/v1/status",
+    tag = "node", operation_id = "status",
+    responses((status = 200, body = NodeStatus))
+)]
 async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     app.backend.status().await.map(JsonBody)
 }
 
-/// This description.
-#[utoipa::path(get, path = "/api/v1/openapi.json", tag = "node", operation_id = "openapi", responses((status = 200, body = serde_json::Value)))]
+/// Returns this OpenAPI document.
+#[utoipa::path(
+    get, path = "/api/v1/openapi.json",
+    tag = "node", operation_id = "openapi",
+    responses((status = 200, body = serde_json::Value))
+)]
 async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], openapi::document()).into_response()
 }
 
-/// The description as a page.
-#[utoipa::path(get, path = "/api/v1/docs", tag = "node", operation_id = "docs", responses((status = 200, body = String, content_type = "text/html")))]
+/// Returns an HTML list of operations.
+#[utoipa::path(
+    get, path = "/api/v1/docs",
+    tag = "node", operation_id = "docs",
+    responses((status = 200, body = String, content_type = "text/html"))
+)]
 async fn docs() -> Html<String> {
     Html(openapi::page())
 }
 
-/// What a code means.
-#[utoipa::path(get, path = "/api/v1/errors/{code}", tag = "node", operation_id = "explainCode", params(("code" = String, Path)), responses((status = 200, body = String, content_type = "text/plain")))]
+/// Explains an error code.
+#[utoipa::path(
+    get, path = "/api/v1/errors/{code}",
+    tag = "node", operation_id = "explainCode",
+    params(("code" = String, Path)),
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
 async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
     let text = code.map(|Path(text)| text).unwrap_or_default();
     let found = codes::find(&text).map(codes::Code::explain);

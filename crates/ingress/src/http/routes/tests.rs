@@ -1,7 +1,4 @@
-//! Starts, waits and lists over HTTP, against a node that is made up: a start is one command, and so are all
-//! repeats of a key.
-//!
-//! Not here: refusals and shapes, which are the same for all routes (`super::super::tests`).
+//! Tests starts, idempotency keys, waits and lists against a fake node.
 
 use api::Status;
 use axum::body::Body;

@@ -1,7 +1,4 @@
-//! Schedules in the API: recurring starts of an orchestration.
-//!
-//! `routes` are the handlers, `parse` reads what is asked for, `node` asks the partitions. Not here:
-//! ticks (`server::schedules`).
+//! Schedules: `routes` has the handlers, `parse` validates and `node` calls the partitions.
 
 mod node;
 mod parse;

@@ -1,6 +1,6 @@
-//! Schedules of a hub: each lives in the partition that its name picks, as an instance's id does.
+//! Reads and writes schedules. A schedule's name selects its partition, as an instance ID does.
 //!
-//! First ticks are computed here, by this node's clock: whoever asks names no time.
+//! This node's clock determines the first tick.
 
 use std::time::Duration;
 
@@ -34,13 +34,12 @@ fn id(name: &str) -> Result<InstanceId, Problem> {
     InstanceId::parse(name).map_err(|invalid| Problem::new(&codes::SCHEDULE_INVALID, invalid.to_string()))
 }
 
-/// One schedule.
 pub(in crate::http) async fn show(hub: &Hub, name: &str) -> Result<Option<Schedule>, Problem> {
     let found = hub.schedule(home(hub, name)?, name.to_owned()).await.map_err(unavailable)?;
     Ok(found.map(parse::shown))
 }
 
-/// A page of schedules beyond a place, and where the next begins.
+/// Returns a page of schedules and the next position.
 pub(in crate::http) async fn list(
     hub: &Hub,
     after: Option<String>,
@@ -58,7 +57,7 @@ pub(in crate::http) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule
     let name = command.name.clone();
     let next = match command.spec.as_ref().and_then(|spec| plan::next_after(spec, now)) {
         Some(next) if next > now.plus(HORIZON) => {
-            return Err(invalid("start_at: its first tick would be more than ten years from now"));
+            return Err(invalid("start_at: the first tick would be more than ten years from now"));
         }
         Some(next) => Some(next),
         None => {
@@ -66,7 +65,9 @@ pub(in crate::http) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule
             match found {
                 None if !command.create => return Err(not_found(&name)),
                 Some(found) if counts_after_its_end(&command, &found) => found.next,
-                Some(_) | None => return Err(invalid("end_at: it would have no tick from now until then")),
+                Some(_) | None => {
+                    return Err(invalid("end_at: the schedule would have no tick before it ends"));
+                }
             }
         }
     };
@@ -75,14 +76,14 @@ pub(in crate::http) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule
     asked(hub, &name, Command::PutSchedule(command)).await
 }
 
-/// Whether it changes what a tick starts that still waits for its run, or may repeat a request that came in time.
+/// Whether a write after the end time is valid: it updates a pending tick, or may be a retry.
 fn counts_after_its_end(command: &PutSchedule, found: &ScheduleView) -> bool {
     let Some(spec) = command.spec.as_deref() else { return false };
     let changes_what_waits = !command.create && found.next.is_some() && spec.has_same_ticks(&found.spec);
     changes_what_waits || (command.request.is_some() && *spec == found.spec)
 }
 
-/// Does something to a schedule.
+/// Pauses, resumes, triggers or deletes a schedule.
 pub(in crate::http) async fn change(
     hub: &Hub,
     now: Timestamp,
@@ -110,7 +111,7 @@ async fn asked(hub: &Hub, name: &str, command: Command) -> Result<(), Problem> {
     let home = id.partition(hub.partitions());
     match hub.ask_partition(home, command).await.map_err(unavailable)? {
         Reply::Refused(Refusal::InstanceExists) => {
-            Err(Problem::new(&codes::SCHEDULE_EXISTS, format!("there is a schedule {name:?} already")))
+            Err(Problem::new(&codes::SCHEDULE_EXISTS, format!("schedule {name:?} already exists")))
         }
         Reply::Refused(Refusal::InstanceNotFound) => Err(not_found(name)),
         Reply::Refused(refusal) => Err(refused(refusal, &id)),

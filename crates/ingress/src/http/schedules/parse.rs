@@ -1,6 +1,6 @@
-//! From what somebody asks for to a schedule that cannot be malformed, and back.
+//! Converts between API schedules and stored ones.
 //!
-//! Not here: ticks. An expression is read once here, so that whatever is stored has ticks.
+//! Expressions are validated here, so every stored schedule has ticks.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::http::convert::stored_json;
 use crate::http::extract::{parse_name, parse_tags, parse_value};
 use crate::http::problem::Problem;
 
-/// Bytes of an input: it is stored with the schedule, which each tick writes.
+/// The input is part of the schedule row, which every tick rewrites.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 /// The shortest and the longest interval.
 const EVERY: std::ops::RangeInclusive<Duration> =
@@ -29,10 +29,10 @@ const ZONE_BYTES_MAX: usize = 64;
 const GRACE: Duration = Duration::from_secs(60);
 const GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
-/// A schedule's name: it begins the ids of its runs, so it is short and plain.
+/// Validates a schedule name. It prefixes instance IDs, so it must be short and plain.
 pub(super) fn name(text: &str) -> Result<String, Problem> {
     if !is_node_name(text) {
-        let detail = "a schedule's name has 1 to 64 letters, digits, `-`, `_` or `.`";
+        let detail = "a schedule name must be 1 to 64 letters, digits, `-`, `_` or `.`";
         return Err(Problem::new(&codes::SCHEDULE_INVALID, detail));
     }
     Ok(text.to_owned())
@@ -42,26 +42,26 @@ fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(&codes::SCHEDULE_INVALID, detail)
 }
 
-/// What and when.
+/// Validates a schedule definition.
 pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
     let every = new.every.as_deref().map(interval).transpose()?;
     let cron = new.cron.map(expression).transpose()?;
     if every.is_some() == cron.is_some() {
-        return Err(invalid("cron, every: a schedule has one of them"));
+        return Err(invalid("cron, every: exactly one is required"));
     }
     let zone = new.zone.unwrap_or_default();
     if !zone.is_empty() && cron.is_none() {
-        return Err(invalid("zone: it goes with cron; an interval has none"));
+        return Err(invalid("zone: allowed only with cron"));
     }
     if zone.len() > ZONE_BYTES_MAX || plan::zone(&zone).is_none() {
-        return Err(invalid("zone: it is not the IANA name of a time zone, such as Europe/Berlin"));
+        return Err(invalid("zone: must be an IANA time zone, such as Europe/Berlin"));
     }
     let input = parse_value("input", new.input)?;
     if input.as_ref().is_some_and(|input| input.len() > INPUT_BYTES_MAX) {
-        return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, "input: it has more than 64 KiB"));
+        return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, "input: must be at most 64 KiB"));
     }
     let moment = |field: &str, text: Option<String>| {
-        // No finer than it is shown: whoever writes back what he has read changes nothing.
+        // Truncate to the displayed precision, so writing back a value changes nothing.
         let as_shown = |at: Timestamp| Timestamp::new(at.seconds(), at.nanos() / 1_000 * 1_000).into();
         text.map(|text| parse_time(field, &text).map(as_shown)).transpose()
     };
@@ -97,7 +97,7 @@ pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
 
 fn expression(text: String) -> Result<String, Problem> {
     if text.len() > CRON_BYTES_MAX {
-        return Err(invalid(format!("cron: it has more than {CRON_BYTES_MAX} bytes")));
+        return Err(invalid(format!("cron: must be at most {CRON_BYTES_MAX} bytes")));
     }
     Cron::parse(&text).and(Cron::check_steps(&text)).map_err(|why| invalid(format!("cron: {why}")))?;
     Ok(text)
@@ -106,12 +106,11 @@ fn expression(text: String) -> Result<String, Problem> {
 fn interval(text: &str) -> Result<u64, Problem> {
     let span = parse_span("every", text, *EVERY.end())?;
     if !EVERY.contains(&span) || span.subsec_nanos() != 0 {
-        return Err(invalid(format!("every: {text:?} is not at least 1s, in whole seconds")));
+        return Err(invalid(format!("every: {text:?} must be at least 1s, in whole seconds")));
     }
     Ok(span.as_secs())
 }
 
-/// A schedule in the API's shape.
 pub(super) fn shown(view: ScheduleView) -> Schedule {
     let spec = view.spec;
     let state = match (&view.paused, view.next) {

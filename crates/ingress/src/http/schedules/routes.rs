@@ -1,6 +1,4 @@
-//! The handlers about schedules.
-//!
-//! Not here: shapes (`super`), reading them (`parse`), and asking the partitions (`node`).
+//! Handlers for schedules.
 
 use api::{NewSchedule, PageQuery, Reason, SCHEMA, Schedule, ScheduleList, Triggered, UpdateScheduleQuery};
 use axum::Json as JsonBody;
@@ -35,8 +33,13 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     }
 }
 
-/// A task hub's schedules.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules", tag = "schedules", operation_id = "listSchedules", params(("hub" = String, Path), PageQuery), responses((status = 200, body = ScheduleList)))]
+/// Lists schedules.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/schedules",
+    tag = "schedules", operation_id = "listSchedules",
+    params(("hub" = String, Path), PageQuery),
+    responses((status = 200, body = ScheduleList))
+)]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -51,8 +54,13 @@ async fn list(
     Ok(JsonBody(ScheduleList { schema: SCHEMA, schedules, next }))
 }
 
-/// A schedule.
-#[utoipa::path(get, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "showSchedule", params(("hub" = String, Path), ("name" = String, Path)), responses((status = 200, body = Schedule)))]
+/// Returns a schedule.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/schedules/{name}",
+    tag = "schedules", operation_id = "showSchedule",
+    params(("hub" = String, Path), ("name" = String, Path)),
+    responses((status = 200, body = Schedule))
+)]
 async fn show(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -68,13 +76,18 @@ async fn shown(app: &App, hub: String, name: String) -> Result<JsonBody<Schedule
     found.map(JsonBody).ok_or_else(|| not_found(&name))
 }
 
-/// There is no such schedule.
 pub(super) fn not_found(name: &str) -> Problem {
     Problem::new(&codes::SCHEDULE_NOT_FOUND, format!("there is no schedule {name:?} in this task hub"))
 }
 
 /// Creates a schedule.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "createSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), request_body = NewSchedule, responses((status = 201, body = Schedule)))]
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/schedules/{name}",
+    tag = "schedules", operation_id = "createSchedule",
+    params(("hub" = String, Path), ("name" = String, Path), Idempotency),
+    request_body = NewSchedule,
+    responses((status = 201, body = Schedule))
+)]
 async fn create(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -88,8 +101,16 @@ async fn create(
     Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
 
-/// Changes what a schedule starts and when; what it has done so far stays.
-#[utoipa::path(put, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "updateSchedule", params(("hub" = String, Path), ("name" = String, Path), UpdateScheduleQuery, Idempotency), request_body = NewSchedule, responses((status = 200, body = Schedule)))]
+/// Replaces a schedule's definition.
+///
+/// Its progress is kept.
+#[utoipa::path(
+    put, path = "/api/v1/hubs/{hub}/schedules/{name}",
+    tag = "schedules", operation_id = "updateSchedule",
+    params(("hub" = String, Path), ("name" = String, Path), UpdateScheduleQuery, Idempotency),
+    request_body = NewSchedule,
+    responses((status = 200, body = Schedule))
+)]
 async fn update(
     State(app): State<App>,
     (HubPath(hub), NamePath(name)): (HubPath, NamePath),
@@ -119,8 +140,15 @@ fn put_command(
     })
 }
 
-/// Removes a schedule; instances that it started go on.
-#[utoipa::path(delete, path = "/api/v1/hubs/{hub}/schedules/{name}", tag = "schedules", operation_id = "deleteSchedule", params(("hub" = String, Path), ("name" = String, Path)), responses((status = 204, description = "It is gone")))]
+/// Deletes a schedule.
+///
+/// Instances that it started keep running.
+#[utoipa::path(
+    delete, path = "/api/v1/hubs/{hub}/schedules/{name}",
+    tag = "schedules", operation_id = "deleteSchedule",
+    params(("hub" = String, Path), ("name" = String, Path)),
+    responses((status = 204, description = "Deleted"))
+)]
 async fn delete(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -137,8 +165,14 @@ fn change_command(name: &str, request: Option<RequestId>, change: Change) -> Res
     Ok(ChangeSchedule { name: parse::name(name)?, request, change: Some(change) })
 }
 
-/// Stops a schedule's ticks until it is resumed.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/pause", tag = "schedules", operation_id = "pauseSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), request_body = Option<Reason>, responses((status = 200, body = Schedule)))]
+/// Pauses a schedule.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/schedules/{name}/pause",
+    tag = "schedules", operation_id = "pauseSchedule",
+    params(("hub" = String, Path), ("name" = String, Path), Idempotency),
+    request_body = Option<Reason>,
+    responses((status = 200, body = Schedule))
+)]
 async fn pause(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -156,8 +190,13 @@ async fn pause(
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
-/// Lets a paused schedule tick again, from now on.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/resume", tag = "schedules", operation_id = "resumeSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), responses((status = 200, body = Schedule)))]
+/// Resumes a paused schedule from the current time.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/schedules/{name}/resume",
+    tag = "schedules", operation_id = "resumeSchedule",
+    params(("hub" = String, Path), ("name" = String, Path), Idempotency),
+    responses((status = 200, body = Schedule))
+)]
 async fn resume(
     State(app): State<App>,
     HubPath(hub): HubPath,
@@ -170,8 +209,13 @@ async fn resume(
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
-/// Starts a run now, beside the ticks.
-#[utoipa::path(post, path = "/api/v1/hubs/{hub}/schedules/{name}/trigger", tag = "schedules", operation_id = "triggerSchedule", params(("hub" = String, Path), ("name" = String, Path), Idempotency), responses((status = 202, body = Triggered)))]
+/// Starts an extra run of a schedule now.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/schedules/{name}/trigger",
+    tag = "schedules", operation_id = "triggerSchedule",
+    params(("hub" = String, Path), ("name" = String, Path), Idempotency),
+    responses((status = 202, body = Triggered))
+)]
 async fn trigger(
     State(app): State<App>,
     HubPath(hub): HubPath,

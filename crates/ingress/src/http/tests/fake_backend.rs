@@ -1,6 +1,4 @@
-//! What the node of these tests answers.
-//!
-//! Not here: what it holds, and the tests (`tests`).
+//! The `Backend` implementation of the fake node.
 
 use engine::partition::command::StartOrchestration;
 use server::peers::bulk::Bulk;

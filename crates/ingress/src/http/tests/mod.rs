@@ -1,6 +1,4 @@
-//! The HTTP API against a node that is made up: routes, refusals, shapes.
-//!
-//! Not here: the real node behind it; the black-box tests talk to the binary.
+//! Tests routing, errors and response formats against a fake node.
 
 mod client;
 mod fake_backend;

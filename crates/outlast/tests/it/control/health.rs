@@ -31,7 +31,7 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     tell("health report node/n3 warning worn --source smart --property disk");
     becomes(&cluster, "node/n3", "warning", "worn");
     cluster.ask_in_vain(0, &words("health show --warning-is-error"), NOT_PASSED);
-    let is_named_by = |node| cluster.ask(node, &["status"]).to_string().contains("reported of n3 (disk)");
+    let is_named_by = |node| cluster.ask(node, &["status"]).to_string().contains("reported for n3 (disk)");
     assert!(!is_named_by(0), "a warning is no error");
     tell("health report node/n3 error gone --source smart --property disk");
     until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status does not name n3".to_owned()));
@@ -48,6 +48,6 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     becomes(&cluster, "hub/default/0", "warning", "2 of 3 are reachable");
     cluster.kill(1);
     becomes(&cluster, "hub/default/0", "error", "no quorum");
-    becomes(&cluster, "catalog", "error", "what is reported is not known");
+    becomes(&cluster, "catalog", "error", "health reports cannot be read");
     cluster.ask_in_vain(0, &words("health show --unhealthy-nodes 100 --unhealthy-hubs 100"), NOT_PASSED);
 }

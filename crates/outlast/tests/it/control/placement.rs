@@ -103,7 +103,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     assert_eq!(plan().as_array().map(Vec::len), Some(0));
     std::fs::write(&file, "[hubs.new]\npartitions = 1\nreplicas = 9\nmode = 'speculative'\n")
         .expect("it is written");
-    let whole = "1 partitions, speculative, replicas=9 replicas_min=2 survive=host (not reached for now: it finds nodes for 3)";
+    let whole = "1 partitions, speculative, replicas=9 replicas_min=2 survive=host (target not met yet: only 3 eligible nodes)";
     assert_eq!(plan()[0]["detail"], whole);
     std::fs::write(&file, "[hubs.new]\nmode = 'quick'\n").expect("it is written");
     assert!(why_not(&format!("cluster apply {}", file.display()), 2).contains("line 2"));
@@ -111,13 +111,13 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     let has = ask("node show n3")["replicas"].as_u64().expect("a count");
     for (beside, shortfall) in [
         (format!("nodes.n3.capacity.replicas = {}", has + 2), None),
-        (format!("nodes.n3.capacity.replicas = {}", has + 1), Some("partition 1 finds nodes for 2")),
-        ("nodes.n3.state = 'draining'".to_owned(), Some("partition 0 finds nodes for 2")),
+        (format!("nodes.n3.capacity.replicas = {}", has + 1), Some("partition 1 has only 2 eligible nodes")),
+        ("nodes.n3.state = 'draining'".to_owned(), Some("partition 0 has only 2 eligible nodes")),
     ] {
         std::fs::write(&file, format!("hubs.default.replicas = 3\n{beside}\n")).expect("it is written");
         let changes = plan();
         let detail = changes[0]["detail"].as_str().expect("a text");
-        assert_eq!(detail.split("not reached for now: ").nth(1), shortfall, "{beside}: {detail}");
+        assert_eq!(detail.split("target not met yet: ").nth(1), shortfall, "{beside}: {detail}");
     }
     shop.close();
 }

@@ -84,5 +84,5 @@ fn no_replica_is_given_up_that_the_partition_needs() {
         asked.ended();
         asked.transcript()
     };
-    until_it_is(said, |said| said.contains("only 1 of the 2 others are heard"));
+    until_it_is(said, |said| said.contains("only 1 of the 2 others are reachable"));
 }

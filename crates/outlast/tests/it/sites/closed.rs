@@ -32,5 +32,5 @@ fn the_last_node_of_a_site_is_removed_and_nothing_waits_for_it() {
     assert_eq!(ask("lease prefer default west")["preferred"], "west");
     ask("lease revoke default --site north");
     let said = cluster.ask_in_vain(0, &words("lease prefer default north"), 2);
-    assert!(said.contains(r#"is at site "north"; there are "east", "west""#), "{said}");
+    assert!(said.contains(r#"is at site "north"; known sites: "east", "west""#), "{said}");
 }
