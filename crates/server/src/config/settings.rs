@@ -473,7 +473,7 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "backup.credentials_file",
         Kind::Path,
-        "",
+        "none",
         "File of `NAME=value` lines with object store credentials and endpoints (`AWS_*`, `AZURE_*`, `GOOGLE_*`). They override the same environment variables. The file is reread without a restart.",
     ),
     setting(
