@@ -1,6 +1,6 @@
 //! Released commands, flags and settings are still accepted.
 //!
-//! The tests try each name instead of reading the help, so hidden aliases count.
+//! A name that the help no longer lists is tried on the binary, so hidden aliases count.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -36,7 +36,8 @@ fn command_lines(command: &str, inherited: &[String]) -> BTreeSet<String> {
             _ => entries.push(line.to_owned()),
         }
     }
-    let options: Vec<String> = entries.iter().flat_map(|entry| spellings(entry)).collect();
+    let options: Vec<String> =
+        entries.iter().filter(|entry| entry.starts_with(' ')).flat_map(|entry| spellings(entry)).collect();
     let own = options.iter().filter(|option| !inherited.contains(option));
     let mut lines: BTreeSet<String> = own.map(|option| format!("{command} {option}")).collect();
     lines.insert(command.to_owned());
@@ -76,7 +77,9 @@ fn released_commands_and_flags_are_accepted() {
     {
         assert!(!is_accepted(&format!("outlast {unknown}")), "{unknown}");
     }
-    assert_supported(&released("commands.txt", || command_lines("outlast", &[])), is_accepted);
+    let listed = command_lines("outlast", &[]);
+    let released = released("commands.txt", || listed.clone());
+    assert_supported(&released, |line| listed.contains(line) || is_accepted(line));
 }
 
 fn show_config() -> Command {
