@@ -1,7 +1,6 @@
-//! Names and positions: every id, epoch and position is its own type.
+//! Newtypes for ids, epochs and log positions.
 //!
-//! Not here: anything that changes. There is no arithmetic across these types; a function that
-//! wants an epoch cannot be handed an index.
+//! There is no arithmetic across types, and an index cannot be passed as an epoch.
 
 use std::fmt;
 use std::sync::Arc;

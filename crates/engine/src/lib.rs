@@ -1,12 +1,12 @@
-//! Decides: given a state and a command, what changes and what must happen outside.
+//! Deterministic state machines: a state and a command yield row changes and effects.
 //!
-//! Two machines of one shape: [`partition`] (durable orchestrations of one partition) and
-//! [`catalog`] (which task hubs and nodes exist, and which node holds what). A machine's state is a
-//! set of [`rows`]; `needs` says which rows an entry touches, `apply` changes them, `outstanding`
-//! derives again what must be done. Beside them [`serving`]: which node may act for its partitions at all.
+//! [`partition`] runs the orchestrations of one partition; [`catalog`] tracks task hubs, nodes and
+//! placement. Both keep their state as [`rows`]: `needs` lists the rows that an entry touches,
+//! `apply` changes them, and `outstanding` re-derives unfinished effects. [`serving`] implements
+//! the node lease.
 //!
-//! Not here: any clock, randomness, file, thread or network. Time, ids and choices are fields of
-//! the command, so every replica computes the same.
+//! This crate uses no clock, randomness, file, thread or network. Times, ids and choices are
+//! command fields, so every replica computes the same result.
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs, clippy::wildcard_enum_match_arm, clippy::indexing_slicing)]

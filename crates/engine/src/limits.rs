@@ -1,7 +1,7 @@
-//! Every bound of the machines, with its unit and why.
+//! Limits of the state machines, each with its unit and reason.
 //!
-//! Not here: settings an operator may change (`server::config`). These are part of the format: all
-//! replicas must agree on them, so a change is a new format version.
+//! All replicas must agree on them, so a change needs a new format version. Operator settings are
+//! in `server::config`.
 
 /// Characters (Unicode scalar values) in an instance id: the SDKs' own bound.
 pub const INSTANCE_ID_CHARS_MAX: usize = 100;

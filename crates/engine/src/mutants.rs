@@ -1,8 +1,7 @@
-//! Seeded bugs: wrong on purpose, one at a time, so that a checker which should see it can prove
-//! that it does.
+//! Seeded bugs, which the simulator enables one at a time to test its checkers.
 //!
-//! Not here: choosing one (the simulation does, by name). Without the feature `mutants` every
-//! question is the constant `false` and the compiler removes the wrong branch.
+//! Without the `mutants` feature every check is the constant `false` and the faulty branch is
+//! compiled out.
 
 /// An external event that waited during continue-as-new is lost.
 pub const EVENT_DROPPED_ON_CONTINUE_AS_NEW: &str = "event-dropped-on-continue-as-new";

@@ -1,7 +1,6 @@
-//! Points in time, as data.
+//! Timestamps as data. There is no `now()`: the proposer stamps each command.
 //!
-//! Not here: `now()`. Whoever proposes a command says when; the one thing to know is that nanoseconds
-//! are kept as they came, because ids made in an orchestration depend on them.
+//! Nanoseconds are preserved, because ids generated in an orchestration depend on them.
 
 use std::fmt;
 use std::time::Duration;

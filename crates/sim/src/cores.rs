@@ -1,7 +1,7 @@
-//! Runs on all cores of this machine: seeds do not know of each other, so each is as it would be alone.
+//! Runs independent seeds in parallel on all CPU cores.
 //!
-//! Not here: what is run. Work begins in order; of several that fail the first one counts, so that the answer does
-//! not depend on how many cores there are.
+//! Seeds start in order and the first failing one is reported, so the result does not depend on the
+//! core count.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -1,10 +1,10 @@
-//! The entities of the simulation: ledgers that notice whatever is lost, doubled, reordered or done by
-//! two at once. What they notice is written into their state: a leader that is none any more may hand out
-//! what never happened, and only a committed state tells.
+//! Simulated entities: ledgers that detect lost, duplicated, reordered and concurrent operations.
 //!
-//! An operation is `add SENDER NUMBER FOR`, where numbers count from 1 for each sender and entity, or
-//! `enter WHO` and `leave WHO` within a critical section. Not here: giving batches to workers, and
-//! sending their answers.
+//! They record anomalies in their state, because a deposed leader may dispatch operations that
+//! never commit, and only committed state is evidence.
+//!
+//! An operation is `add SENDER NUMBER FOR`, numbered from 1 per sender and entity, or `enter WHO`
+//! and `leave WHO` within a critical section.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

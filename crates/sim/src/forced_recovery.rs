@@ -1,6 +1,7 @@
-//! One replica is gone and another is in doubt, so nobody leads until a person ends that doubt.
+//! One replica is lost and another has an unverified log tail, so there is no leader until an
+//! operator forces recovery.
 //!
-//! Not here: tails that have rotted (`cluster::fault_injection`). With those the person would lose something.
+//! The tail is intact here; forcing recovery with a corrupt one would lose data.
 
 use std::path::Path;
 use std::sync::Arc;

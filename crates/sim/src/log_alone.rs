@@ -1,9 +1,9 @@
-//! A node log alone, without groups that mean what they write: many more lives, segments and rot for the same time.
+//! Simulates the WAL without Raft, which covers far more restarts, segments and corruption in the
+//! same time.
 //!
-//! Groups are busy and quiet by turns. Bits flip while the log is written and while it is down, anywhere and in its
-//! last appends. What is damaged is salvaged or destroyed, as on a node of several, and the log goes on.
-//!
-//! Not here: what must be found at each start (`checkers::corruption`).
+//! Groups alternate between busy and idle. Bits flip while the WAL is open or closed, both anywhere
+//! and in its last appends. As in a cluster, damaged groups are salvaged or destroyed and the WAL
+//! continues. `checkers::corruption` checks each start.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,15 +1,21 @@
-//! The orchestrations of the simulation: a tiny language, how a worker runs it from a history, and
-//! what it must come to whatever goes wrong.
+//! A small language for simulated orchestrations, with its replay interpreter and expected results.
 //!
-//! A program is words: `a3` three activities at once, `b` an activity that fails, `t50` a timer of
-//! 50 ms, `ex` wait for the event `x`, `s1` run program 1 as a sub-orchestration, `d1` begin it and do not wait, `nI:x` send the
-//! event `x` to the instance `I`, `g1` signal ledger 1, `k1` call it, `u1` call it and not wait, `l01`
-//! use ledgers 0 and 1 alone, `y1` lock ledger 1 and never give it back, `c` continue as new, `r` two activities of which one fails, and
-//! the orchestration with it, until somebody has mended it, `w` wait for an event that never comes. Each
-//! step's outcome goes into a running sum;
-//! the sum is the orchestration's output, so anything lost, doubled or reordered changes it.
+//! | Step | Meaning |
+//! |---|---|
+//! | `a3` | three parallel activities |
+//! | `b` | a failing activity |
+//! | `t50` | a 50 ms timer |
+//! | `ex` | wait for event `x` |
+//! | `s1`, `d1` | run program 1 as a sub-orchestration; start it without waiting |
+//! | `nI:x` | send event `x` to instance `I` |
+//! | `g1`, `k1`, `u1` | signal ledger 1; call it; call it without waiting |
+//! | `l01` | use ledgers 0 and 1 in a critical section |
+//! | `y1` | lock ledger 1 and never unlock it |
+//! | `c` | continue as new |
+//! | `r` | two activities, one of which fails the orchestration until it is fixed |
+//! | `w` | wait for an event that never arrives |
 //!
-//! Not here: giving turns to workers, and sending their answers.
+//! The output is a checksum of all step results, so any loss, duplication or reordering changes it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

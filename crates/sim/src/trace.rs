@@ -1,7 +1,6 @@
-//! What happened, one line an event, and a number that depends on all of it.
+//! The event trace, one line per event, and its hash.
 //!
-//! Not here: deciding what is worth a line. Two runs of one seed must have the same trace, byte for
-//! byte; whatever breaks that is a bug of the simulator.
+//! Two runs of a seed must produce byte-identical traces. Any difference is a simulator bug.
 
 use std::fmt::{self, Write as _};
 

@@ -1,6 +1,4 @@
-//! What a run ends with when something that must hold does not.
-//!
-//! Not here: the things that must hold (`checkers`).
+//! An invariant violation, which ends the run.
 
 /// An invariant that does not hold, and what was seen.
 #[derive(Debug, Clone, PartialEq, Eq)]

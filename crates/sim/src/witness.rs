@@ -1,9 +1,9 @@
-//! FullWitnessLetsVotersGo: a voter is away until the witness holds all that it may for it, and clients go on asking.
-//! The group can still be rid of that voter, which takes the witness' voice.
+//! FullWitnessLetsVotersGo: a voter is down, under client load, until the witness log is full. The
+//! group can still remove that voter, which needs the witness's vote.
 //!
-//! FullWitnessComesBack: or the witness is restarted then, and takes part again when the voter is back.
+//! FullWitnessComesBack: if the full witness restarts instead, it rejoins when the voter returns.
 //!
-//! Played in peace, where a witness has little room. Not here: what it holds meanwhile (`checkers::records`).
+//! Runs in the fault-free phase, on seeds with a small witness limit.
 
 use engine::id::PartitionId;
 use engine::partition::command::{Command, RaiseEvent};

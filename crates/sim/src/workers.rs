@@ -1,7 +1,5 @@
-//! Workers: they run the programs of orchestrations and activities, and send back what comes out,
-//! sometimes late, sometimes never.
-//!
-//! Not here: the programs (`program`). A worker remembers nothing between work items.
+//! Stateless simulated workers, which run orchestrations and activities and sometimes reply late or
+//! never.
 
 use std::collections::BTreeMap;
 

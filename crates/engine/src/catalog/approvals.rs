@@ -1,14 +1,14 @@
-//! The gravest deeds need a second person, where the charter says so.
+//! Two-person approval of the most dangerous operations, if the cluster settings require it.
 //!
 //! ```text
-//! none      --(somebody wants to do it: refused)-->  asked
-//! asked     --(another approves)-->                  approved
-//! approved  --(the first wants to do it: done)-->    none
+//! none      --(first attempt, which is refused)-->   asked
+//! asked     --(a second caller approves)-->          approved
+//! approved  --(the requester retries: executed)-->   none
 //! asked or approved  --(15 minutes)-->               none
 //! asked or approved  --(either is revoked)-->        none
 //! ```
 //!
-//! All of it is in the audit log. Not here: who may approve (`server`).
+//! The steps are recorded in the audit log. `server` decides who may approve.
 
 use crate::catalog::rows::{self, approval_key};
 use crate::catalog::{Command, Refusal, SetClusterSettings, State};

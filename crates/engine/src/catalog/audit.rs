@@ -1,8 +1,8 @@
-//! The audit log: who did what, on what, and what came of it.
+//! The audit log: actor, operation, target and outcome of each administrative change.
 //!
-//! A deed is written by the entry that does it, so there is neither one without the other. Each holds a hash
-//! over itself and the one before; whoever kept the last hash elsewhere sees that the log was changed, cut
-//! or put in another order ([`Link::follow`]). Not here: which commands come with a name (`server`).
+//! One log entry makes the change and writes its audit event, atomically. Each event hashes itself
+//! and its predecessor, so a last hash stored elsewhere reveals edits, truncation and reordering
+//! ([`Link::follow`]). `server` decides which commands carry an actor.
 
 use std::fmt;
 

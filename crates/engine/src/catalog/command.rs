@@ -1,7 +1,6 @@
-//! What can be asked of the catalog.
+//! Catalog commands.
 //!
-//! Not here: what is done about it (the catalog's door). These types are also the log's format
-//! (version 1): field numbers are never reused.
+//! These types are also the log format (version 1): field numbers are never reused.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What operators want of placement: how many replicas a hub has, in which fault domains, and how much a node may hold.
+//! Placement constraints: a hub's replica count and fault domains, and each node's capacity.
 //!
-//! Not here: choosing nodes by it (`placement`). The one thing to know: `apply` itself refuses a new replica where its
-//! hub may not be, so a move that was decided before the policy changed brings no data there.
+//! `apply` itself refuses a new replica that violates the hub's policy, so a move planned before a
+//! policy change cannot copy data to a forbidden node. `placement` chooses the nodes.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
-//! Who may come in from outside: credentials are created, listed and removed.
+//! Creates, lists and revokes client credentials.
 //!
-//! A credential is proved by a token, of whose secret only a hash is kept, or by a certificate with the
-//! credential's name in it. Not here: looking at proofs and deciding who may do what (`ingress`),
-//! and the time, which is over when the server's clock says so.
+//! A caller authenticates with a token, of which only the secret's hash is stored, or with a
+//! certificate that names the credential. `ingress` authenticates and authorises; expiry is checked
+//! against the server's clock.
 
 use bytes::Bytes;
 

@@ -1,6 +1,4 @@
-//! What must happen outside because of an entry of the catalog, and what its author is told.
-//!
-//! Not here: doing it (`server`). All of it waits until the entry is committed.
+//! Effects and replies of catalog entries. `server` executes them once the entry is committed.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,6 @@
-//! What the catalog answers, as bytes (version 1): field numbers are never reused.
+//! Wire format of catalog replies (version 1). Field numbers are never reused.
 //!
-//! Not here: its commands, which are encoded as in its log. What is read may come from another node, so it is validated.
+//! Decoding validates its input, which may come from another node. Commands use the log format.
 
 use std::collections::BTreeMap;
 

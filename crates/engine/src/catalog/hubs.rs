@@ -1,6 +1,4 @@
-//! Task hubs are created, deleted, brought back, and removed for good.
-//!
-//! Not here: where their replicas are (`replicas`) and who owns them (`lease`).
+//! Creates, deletes, undeletes and permanently removes task hubs.
 
 use crate::catalog::rows::{HubRow, hub_key};
 use crate::catalog::{

@@ -1,7 +1,8 @@
-//! What must always hold of the catalog, one function per name; the table is `docs/internals/invariants.md`.
+//! Catalog invariants that span rows, one function each, as listed in
+//! `docs/internals/invariants.md`.
 //!
-//! Not here: what one row keeps alone. [`check`] wants every row in memory; [`check_between`] wants two
-//! states, one after the other, with any number of entries in between.
+//! [`check`] needs every row in memory. [`check_between`] compares an earlier and a later state,
+//! any number of entries apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

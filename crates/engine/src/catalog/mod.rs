@@ -1,9 +1,8 @@
-//! Which task hubs and nodes exist, which node holds what and which site owns which hub: the control
-//! plane's machine, of the partition's shape.
+//! The catalog state machine: task hubs, nodes, replica placement and hub ownership.
 //!
-//! [`needs`] and [`apply`] turn an entry into a change of rows and [`Effects`]; [`list`], [`hub`], [`nodes`],
-//! [`placements`] and [`leases`] answer questions. Not here: starting and stopping partitions (`server`). Numbers
-//! of hubs, nodes and replicas are never given twice, and a deleted hub is kept until somebody removes it for good.
+//! As for a partition, [`needs`] and [`apply`] turn an entry into row changes and [`Effects`].
+//! [`list`], [`hub`], [`nodes`], [`placements`] and [`leases`] are queries. Hub, node and replica
+//! ids are never reused, and a deleted hub is retained until it is permanently removed.
 
 mod approvals;
 mod audit;

@@ -1,7 +1,6 @@
-//! Nodes join, say again who they are, are drained, and go for good.
+//! Node membership: join, re-registration, drain and removal.
 //!
-//! Not here: what is placed on them (`replicas`), sessions and certificates (`server::peers`). A node's
-//! number is never given twice: one that was given and has no row any more was removed.
+//! Node ids are never reused, so an allocated id without a row belongs to a removed node.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Several changes that somebody has planned and looked at: all of them in one entry, or none.
+//! Applies a reviewed plan of several changes atomically, in one entry.
 //!
-//! A plan names the version of the charter that it was made from, so it does what was looked at and nothing else. The
-//! same plan again is done already. Not here: making one from what somebody wants (`server`).
+//! A plan names the version of the cluster settings that it was computed from, so it does exactly
+//! what was reviewed. Applying it again has no effect. `server` computes plans.
 
 use bytes::Bytes;
 

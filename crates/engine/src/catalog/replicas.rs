@@ -1,9 +1,7 @@
-//! Where the replicas of each partition are to be.
+//! The desired replicas of each partition, chosen by `placement`.
 //!
-//! Not here: choosing the nodes (`placement`), and making it so (`server`): this is what is wanted. A
-//! partition without a row has replica 1 on node 1, as all had before there were other nodes. A
-//! replica's number is given once, in all groups: a member that comes back is never mistaken for
-//! another.
+//! A partition without a row has replica 1 on node 1, as in a single-node deployment. Replica ids
+//! are unique across groups and never reused, so a returning member cannot be mistaken for another.
 
 use std::collections::BTreeSet;
 

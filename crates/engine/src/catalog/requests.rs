@@ -1,8 +1,8 @@
-//! What changes were answered, so that one that is sent again is answered alike and done once.
+//! Deduplicates catalog requests: a retry gets the stored reply and is not executed again.
 //!
-//! Not here: giving them their ids (`server`). A refusal is kept too: its caller was told that nothing has changed,
-//! which a copy that comes late must not make untrue. Replies are kept for [`CALL_WINDOW_SECONDS`] at least; later
-//! changes clear older ones away, a few at a time.
+//! Refusals are stored too, because a delayed duplicate must not succeed after the caller was told
+//! that nothing changed. Replies are retained for at least [`CALL_WINDOW_SECONDS`]; each later
+//! request deletes a few expired ones.
 
 use std::time::Duration;
 

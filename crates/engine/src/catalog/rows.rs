@@ -1,6 +1,4 @@
-//! The catalog's rows (version 1 of the format): tags and numbers are never used again.
-//!
-//! Not here: what changes them (the catalog's door).
+//! The catalog's row format (version 1). Tags and field numbers are never reused.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,19 @@
-//! What holds for the whole cluster: its *edition*, that is which commands and messages all nodes know, whether it is
-//! changed only by plans, and whether the gravest deeds need a second person.
+//! Cluster settings: the cluster version (*edition*), the change lock and two-person approval.
+//!
+//! The edition determines which commands and messages all nodes support. A locked cluster is
+//! changed only by plans.
 //!
 //! ```text
-//! edition e  --(every node has said that it knows a later one: raised)-->  that one; it never falls
-//! open       --(a plan locks it)-->               locked
-//! locked     --(a plan opens it)-->               open
-//! locked     --(broken, in an emergency)-->       broken: open, until a plan says what it is to be
+//! edition e --(every node reports a later one)-->  that edition; it never decreases
+//! open      --(a plan locks it)-->                 locked
+//! locked    --(a plan unlocks it)-->               open
+//! locked    --(emergency override)-->              broken: open until a plan sets the lock
 //! ```
 //!
-//! A command of a later edition is refused by whoever knows it, and passed over by an older node that does not:
-//! either way the rows stay the same, so replicas of two versions agree. Not so a new *field*, without which an older node
-//! carries the command out: so whoever proposes asks [`since`] first. How to add one: give it the number of [`EDITION`] in
-//! [`since`], after raising that once for each release. Not here: what nodes have said (`server`), plans (`plan`) and
-//! the second person (`approvals`).
+//! A new node refuses a command above the cluster's edition and an old node skips it. Neither
+//! changes any row, so mixed-version replicas agree. A new *field* is different: an old node would
+//! execute the command without it. The proposer must therefore check [`since`] first. To add a
+//! command or field, raise [`EDITION`] (once per release) and return that number from [`since`].
 
 use std::collections::BTreeSet;
 

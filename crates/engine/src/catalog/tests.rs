@@ -1,6 +1,4 @@
-//! Hubs come, go, come back and go for good.
-//!
-//! Not here: stored bytes (`tests/formats`).
+//! Tests creating, deleting, undeleting and removing hubs.
 
 use bytes::Bytes;
 

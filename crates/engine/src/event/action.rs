@@ -1,7 +1,6 @@
-//! What an orchestration asks for at the end of a turn: the wire's `OrchestratorAction`.
+//! The actions that an orchestration returns from a turn: the protocol's `OrchestratorAction`.
 //!
-//! Not here: what is done about it (`partition::apply::complete_orchestration_turn`). Action ids
-//! are not unique: retries use them again.
+//! Action ids are not unique, because retries reuse them.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! Entity events: what orchestrations ask of entities and what they hear, with the wire's numbers.
-//!
-//! Not here: what an operation means, which only workers know.
+//! History events for entity requests and responses, with the protocol's field numbers.
 
 use crate::event::{FailureDetails, TraceContext};
 use crate::partition::command::Moment;

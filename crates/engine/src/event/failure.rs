@@ -1,6 +1,4 @@
-//! Failures and trace contexts: carried whole, whatever they hold.
-//!
-//! Not here: deciding on retries, which is the SDKs' business.
+//! Failure details and trace contexts, passed through unchanged. The SDKs decide on retries.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! The kinds of history events, each with the fields of the wire.
-//!
-//! Not here: entity events (`entity`), failures (`failure`).
+//! History event types with the protocol's fields. See also `entity` and `failure`.
 
 use std::collections::BTreeMap;
 

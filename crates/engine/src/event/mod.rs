@@ -1,8 +1,8 @@
-//! History events and actions: what orchestrations are told and what they ask for, with the field
-//! numbers of the Durable Task wire, so that stored bytes go to workers as they are.
+//! History events and orchestrator actions.
 //!
-//! Not here: gRPC messages (`outlast-proto`) and what an event does to the state (`partition`).
-//! Kinds we never store are declared too, so that a worker that sends one gets a refusal, not silence.
+//! They use the field numbers of the Durable Task protocol, so stored bytes go to workers without
+//! re-encoding. Kinds that are never stored are declared too, so that they are refused rather than
+//! silently ignored.
 
 mod action;
 mod entity;

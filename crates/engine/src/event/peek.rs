@@ -1,6 +1,4 @@
-//! What an encoded event is, without reading all of it.
-//!
-//! Not here: what such an event says; whoever wants that decodes it.
+//! Reads the kind of an encoded event without decoding all of it.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 

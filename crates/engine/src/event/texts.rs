@@ -1,7 +1,7 @@
-//! The texts of events and actions that users fill: inputs, results, what an event carries.
+//! The user payloads of events and actions: inputs, results and event data.
 //!
-//! These, and no others, may be large and held apart ([`crate::payload`]). Not here: names, versions,
-//! reasons that only people read, details of failures, which have small bounds of their own.
+//! Only these may be large and stored out of line ([`crate::payload`]). Names, versions, reasons
+//! and failure details have their own small limits.
 
 use crate::event::{Action, ActionKind, EntityMessage, EventKind, HistoryEvent};
 

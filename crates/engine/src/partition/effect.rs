@@ -1,7 +1,7 @@
-//! What must happen outside because of an entry, and how durable its cause must be first.
+//! The effects of an entry, and the durability that each requires before `server::partition`
+//! executes it.
 //!
-//! Losing effects is harmless: whatever is not finished is derived again from state by
-//! `outstanding`. Performing them is `server::partition`'s.
+//! Losing an effect is harmless: `outstanding` re-derives unfinished effects from state.
 
 use crate::id::{EntityId, InstanceId, LogId, PartitionId};
 use crate::partition::StatusName;

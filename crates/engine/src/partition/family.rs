@@ -1,7 +1,7 @@
-//! The children that a recursive termination or purge of an instance would reach, for whoever asks.
+//! Lists the children that a recursive termination or purge would reach.
 //!
-//! Not here: their rows (`state::children`), and how they stand: a parent that has ended, or gone on as new, is not
-//! told of that any more.
+//! Their status is omitted, because a parent that has ended or continued as new no longer receives
+//! it.
 
 use crate::id::{InstanceId, LogId};
 use crate::partition::command::Parent;

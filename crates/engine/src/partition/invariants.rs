@@ -1,8 +1,8 @@
-//! What must hold between rooms, one function per name; the table is `docs/internals/invariants.md`.
+//! Invariants that span tables, one function each, as listed in `docs/internals/invariants.md`.
 //!
-//! Not here: what one room keeps alone (a sentence at its field). [`check`] wants every row in
-//! memory and looks at all of them; [`check_changed`] runs after each entry in debug builds and
-//! looks only at what the entry changed.
+//! [`check`] examines every row and needs them all in memory. [`check_changed`] runs after each
+//! entry in debug builds, on the changed rows only. Single-table invariants are documented at their
+//! fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

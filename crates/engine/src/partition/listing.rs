@@ -1,6 +1,5 @@
-//! Lists that want only statuses of which there are few: found without going through all instances.
-//!
-//! Not here: lists of everything (`view::instances`).
+//! Lists instances with uncommon statuses from an index, avoiding the full scan of
+//! `view::instances`.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! What partitions tell each other, through the outbox: once and in order.
+//! Messages between partitions, delivered through the outbox exactly once and in order.
 //!
-//! Not here: entities' messages (`entities::command`). Field numbers are the log's format (version 1)
-//! and never reused.
+//! Part of the log format (version 1): field numbers are never reused. Entity messages are in
+//! `entities::command`.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Every effect that is not finished, derived from rows alone, a page at a time.
+//! Derives all unfinished effects from the rows, a page at a time.
 //!
-//! Not here: replies, which the client asks for again (`state::requests`). Only the rooms of
-//! pending work are read, never every instance: a waiting instance costs nothing at a restart.
+//! Only the tables of pending work are scanned, so idle instances cost nothing at restart. Replies
+//! are not re-derived: the client retries (`state::requests`).
 
 use bytes::Bytes;
 

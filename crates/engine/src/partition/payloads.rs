@@ -1,6 +1,6 @@
-//! The command that brings a part of a large text, and what must hold of large texts.
+//! The command that uploads part of a large payload, and payload invariants.
 //!
-//! Not here: what a reference looks like ([`crate::payload`]), and the rows (`state::payloads`).
+//! See [`crate::payload`] for references and `state::payloads` for the rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
-//! Commands and the message that give an ended instance another life.
+//! Commands and the message that restart or rewind a finished instance.
 //!
-//! Not here: replacing an instance by a start of the same id ([`crate::partition::command::ReusePolicy`]).
+//! For replacing an instance by a start with the same id, see
+//! [`crate::partition::command::ReusePolicy`].
 
 use crate::partition::command::{RequestId, StartChild};
 

@@ -1,13 +1,12 @@
-//! Singletons: under a name one program at a time holds a right, until its time is over, with a number.
+//! Singletons: named, expiring locks with fencing tokens, independent of the app lease.
 //!
 //! ```text
-//! free --(hold)--> held, higher number --(hold by the same)--> held for longer
-//!                  held --(let go, or its time is over)--> free
+//! free --(acquire)--> held, higher token --(acquire by the holder)--> extended
+//!                     held --(release or expiry)--> free
 //! ```
 //!
-//! Time is that of the log. A program that was paused may believe that it still holds the right: whatever it
-//! writes elsewhere is fenced by the number, if that place refuses lower ones. Not here: which site owns the
-//! hub, which has nothing to do with it.
+//! Expiry uses log time. A paused program may act after its lock has expired; the token fences its
+//! external writes, provided that the target rejects lower tokens.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Questions about a partition; `Err(Needs)` where rows are not loaded: load them and ask again.
+//! Partition queries. On `Err(Needs)`, load the listed rows and retry.
 //!
-//! Not here: any change, and when an answer may be shown: it may hold what is not committed yet.
+//! A result may include uncommitted state; the caller decides when to release it.
 
 use std::collections::BTreeMap;
 

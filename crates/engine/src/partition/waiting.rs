@@ -1,6 +1,6 @@
-//! What an open instance waits for: the answer to "why does it not go on", and what all of them do.
+//! Diagnoses what unfinished instances are waiting for, individually and in total.
 //!
-//! Not here: whether a worker could take its turn, which only the server knows.
+//! Only the server knows whether a suitable worker is connected.
 
 use crate::catalog::OpenWork;
 use crate::partition::state::instances::{Instance, OpenSection};

@@ -1,6 +1,4 @@
-//! Keys, ranges of keys, and what is missing.
-//!
-//! Not here: which rooms there are; each machine numbers its own.
+//! Row keys, key ranges and sets of missing rows. Each state machine numbers its own tables.
 
 use std::cmp::Ordering;
 use std::fmt;

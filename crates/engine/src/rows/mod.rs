@@ -1,8 +1,7 @@
-//! The state of a machine as ordered rows, key to bytes, of which only some are in memory.
+//! Machine state as ordered key-value rows, of which only some are in memory.
 //!
-//! Not here: where rows come from and go to (`storage`, `server::partition`) and what they mean
-//! (`partition::state`, `catalog`). The one thing to know: a row that is not loaded is never
-//! guessed; whoever misses it says so with [`Needs`] and is called again.
+//! Code that reads an unloaded row returns [`Needs`], and is called again once `server::partition`
+//! has loaded it.
 
 mod key;
 mod transaction;

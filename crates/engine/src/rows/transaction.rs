@@ -1,8 +1,7 @@
-//! One entry's reads and changes, kept apart from the working set until all of them are made.
+//! One entry's reads and writes, buffered outside the working set until the entry completes.
 //!
-//! Not here: what the rows mean. The one thing to know: a question about an unknown row ends the
-//! attempt with `Needs` and leaves the working set as it was, so asking for needs and applying are
-//! the same code and cannot disagree.
+//! Reading an unloaded row aborts with `Needs` and leaves the working set unchanged. `needs` and
+//! `apply` therefore share their code and cannot disagree.
 
 use std::collections::BTreeMap;
 

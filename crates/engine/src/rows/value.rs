@@ -1,7 +1,7 @@
-//! A row's bytes, and beside them the row itself where nearly every entry reads it.
+//! A row's bytes, with a cached decoded form for rows that most entries read.
 //!
-//! Whoever reads such a row shares it with the working set, and has a copy of his own as soon as he changes
-//! it. Not here: which rows are kept when they come from the store (`format`); others are not until they are written.
+//! Readers share the decoded row with the working set, copy-on-write. `format` decides which rows
+//! are cached on load; others are cached only when written.
 
 use std::any::Any;
 use std::ops::{Deref, DerefMut};

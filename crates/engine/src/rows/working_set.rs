@@ -1,8 +1,7 @@
-//! The rows of one machine that are in memory.
+//! The in-memory rows of one state machine.
 //!
-//! Not here: reading and changing them (`transaction`), and the overlay of write sets on their way
-//! to the disk (`server::partition`). A cell is present, known to be absent, or unknown; only the
-//! first two answer a question.
+//! A cell is present, known to be absent, or unknown; only the first two satisfy a read. Writes
+//! awaiting a checkpoint are in the overlay of `server::partition`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

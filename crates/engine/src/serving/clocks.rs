@@ -1,8 +1,8 @@
-//! What time it is in a cluster: what more than half of the seeds say, since any one clock can be wrong.
+//! Cluster time, taken from a quorum of seed nodes because any single clock can be wrong.
 //!
-//! Each seed says what its wall clock shows when it lets a node serve. Only the difference to the node's clock that
-//! goes forward is kept: so it stays true when the node's wall clock is set, and when seeds are gone. Not here: going
-//! by it (`server::partition::clock`).
+//! Each node lease grant carries the seed node's wall-clock time. Only its offset from the local
+//! monotonic clock is stored, so it stays valid if the local wall clock is set or seed nodes go
+//! down. Used by `server::partition::clock`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

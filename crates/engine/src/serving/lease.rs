@@ -1,7 +1,8 @@
-//! What a node has been granted: it may serve for as long as a majority of the seeds lets it.
+//! The holder's side of the node lease: a node may serve while it has grants from a quorum of seed
+//! nodes.
 //!
-//! Each grant counts from when it was asked for, by the node's own clock, and is a little shorter than the seed
-//! believes, since no two clocks are equally fast. Not here: asking, and what serving is (`server`).
+//! A grant runs from the time of the request, on the node's own clock, and is slightly shortened to
+//! allow for clock drift.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

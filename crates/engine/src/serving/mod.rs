@@ -1,13 +1,12 @@
-//! Which node may serve: seeds lease that to nodes, and say which histories of a group are over.
+//! The node lease: seed nodes grant the right to serve, and announce which lineages have ended.
 //!
-//! - [`seed`]: what a seed grants, and when nothing counts any more that it granted before
-//! - [`lease`]: what a majority of the seeds has granted a node
-//! - [`clocks`]: what time it is, as most of them say
+//! - [`seed`]: granting, and when all earlier grants have expired
+//! - [`lease`]: the grants that a node holds from a quorum
+//! - [`clocks`]: cluster time
 //!
-//! Consensus cannot fence itself: replicas that were given up and come back are a majority, elect a leader and
-//! commit. So a node acts for its partitions only while its lease lasts, and a lease is granted to nobody
-//! who goes on with a history that is over. Pure: whoever asks says what time it is, by a clock that only goes
-//! forward. Not here: who the seeds are (`catalog`), and what nodes say to each other (`server`).
+//! Raft cannot fence an abandoned group: evicted replicas that return can form a quorum, elect a
+//! leader and commit. A node therefore serves only while its lease is valid, and gets none while it
+//! runs an ended lineage. The caller supplies monotonic time.
 
 pub mod clocks;
 pub mod lease;

@@ -1,8 +1,8 @@
-//! What one seed grants, from what it knows itself.
+//! A seed node's side of the node lease, decided from local state only.
 //!
-//! A lease needs no record: whoever asks has it. What a seed must keep, durably and before it says so, is which
-//! histories are over; a node hears that with its next lease. So once the longest lease that was granted before has
-//! run out, nobody whom this seed lets serve goes on with them. Not here: keeping it (`server`).
+//! Grants are not recorded; every requester gets one. Ended lineages must be persisted (by
+//! `server`) before they are announced, and a node learns of them with its next grant. Once the
+//! longest earlier grant has expired, no node with a grant from this seed node still runs them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! Who may come in and who did what, as the catalog keeps it.
-//!
-//! Not here: looking at proofs (`ingress::auth`).
+//! Access to the catalog's credentials and audit log. `ingress::auth` authenticates callers.
 
 use engine::catalog::{self, Approval, AuditPage, Audited, CredentialView, RecordAuditEvent, Refusal};
 

@@ -1,8 +1,8 @@
-//! Workers' answers on their way to the partition whose work it was, wherever that is led now.
+//! Routes worker results to the current leader of their partition.
 //!
-//! The slot is free when the answer arrives, but the work is not handed out again until the partition
-//! has spoken. The board that handed it out is on the leader's node: where that is another, it frees the
-//! slot when the call arrives there. Not here: what an answer may say (`ingress`).
+//! The worker's slot is freed when the result arrives, but the work item is not dispatched again
+//! until the partition has replied. The matcher runs on the leader's node; a remote matcher frees
+//! the slot when the call reaches it.
 
 use engine::id::InstanceId;
 use engine::partition::command::Command;

@@ -1,9 +1,9 @@
-//! The credentials of the cluster, as this node heard them last.
+//! This node's cache of the cluster's credentials.
 //!
-//! A node that cannot ask the catalog goes on with what it knows, also after a restart: a lost control plane stops no work. Each
-//! node asks every two seconds and whenever somebody says that the catalog has changed, so a credential
-//! that is revoked is worth nothing a moment later. One that is new is good at once: the catalog is asked before a proof
-//! counts as unknown. Not here: connections (`door`).
+//! If the catalog is unreachable the node keeps using the cache, also after a restart, so a control
+//! plane outage stops no work. It refreshes every two seconds and on every catalog change
+//! notification, so revocation is prompt. New credentials work immediately, because a cache miss
+//! queries the catalog.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -1,6 +1,4 @@
-//! The feed of lifecycle events of a hub's partitions, as couriers and the API ask for it.
-//!
-//! Not here: what is in a feed (`engine::partition::feed`) and who is told (`events`).
+//! Access to a hub's lifecycle event feeds, for webhook senders and the API.
 
 use engine::id::PartitionId;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};

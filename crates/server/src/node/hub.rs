@@ -1,7 +1,7 @@
-//! One open task hub: its partitions' addresses, its workers, its waiters.
+//! An open task hub: its partition addresses, workers and waiters.
 //!
-//! Everything a client can do with an instance goes through here: the id picks the partition, the
-//! partition answers once the answer is committed.
+//! All client operations on instances pass through here. The instance id selects the partition,
+//! which replies after commit.
 
 use std::ops::Range;
 use std::sync::Arc;

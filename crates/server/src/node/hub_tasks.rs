@@ -1,8 +1,7 @@
-//! One task for each hub that is open here, and for each partition that is led here, for as long.
+//! Runs one background task per open hub and per locally led partition (`events`, `schedules`,
+//! `retention`).
 //!
-//! A node alone also has one that opens and closes hubs where nobody else has.
-//!
-//! Not here: what such a task does (`events`, `schedules`, `retention`).
+//! A single-node deployment also runs a task that opens and closes hubs if no request has done so.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

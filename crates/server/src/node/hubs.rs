@@ -1,7 +1,6 @@
-//! Task hubs of this node: found, created, deleted, brought back, removed, as the catalog says.
+//! Looks up, creates, deletes, undeletes and removes this node's task hubs, following the catalog.
 //!
-//! A deleted hub is out of reach but whole; only removal takes its data away. Not here: what a hub's
-//! users can do (`hub`), and what the catalog allows (`engine::catalog`).
+//! A deleted hub is inaccessible but intact. Only removal deletes its data.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};

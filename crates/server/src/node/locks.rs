@@ -1,6 +1,4 @@
-//! The locks on all entities of a hub at once: whether one is part of a circle depends on all others.
-//!
-//! Not here: pages of them (`lists`).
+//! Collects all entity locks of a hub, because deadlock detection needs the complete set.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::Section;

@@ -1,6 +1,4 @@
-//! A partition of an open hub, or the catalog: wherever it is led, with or without a replica here.
-//!
-//! Not here: the way there (`peers::route`), and the replica itself (`partition`).
+//! A handle to a partition or the catalog, wherever its leader is, with or without a local replica.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

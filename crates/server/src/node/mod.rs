@@ -1,9 +1,9 @@
-//! One node: what starts what, in order, and how it ends.
+//! Node startup and shutdown.
 //!
-//! A node owns a data directory, one node log, a few runner threads, the catalog and the partitions
-//! of every task hub. [`hub`] is what clients and workers talk to, [`hubs`] creates, opens and
-//! deletes hubs, [`opening`] brings one partition up, [`budget`] guards disk space, `uploads` sends large
-//! payloads, and [`store_writer`] writes checkpoints. Not here: listeners (`ingress`).
+//! A node owns a data directory, a WAL, a few runner threads, the catalog and the partitions of
+//! every task hub. [`hub`] serves clients and workers, [`hubs`] creates, opens and deletes hubs,
+//! [`opening`] opens a replica, [`budget`] guards disk space, `uploads` sends large payloads, and
+//! [`store_writer`] writes checkpoints. Listeners are in `ingress`.
 
 pub mod access;
 pub mod budget;

@@ -1,6 +1,5 @@
-//! The schedules and singletons of a hub's partitions, as tickers and the API ask for them.
-//!
-//! Not here: ticks (`schedules`), and changes, which are commands (`Hub::ask_partition`).
+//! Queries a hub's schedules and singletons, for tickers and the API. Changes use
+//! `Hub::ask_partition`.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::schedules::ScheduleView;

@@ -1,7 +1,6 @@
-//! What a node is started with, and why it may not start.
+//! Node startup parameters and errors.
 //!
-//! A node reaches the outside only through [`Platform`], so that a test can give it a simulated disk
-//! and clock. Not here: the start itself (`node`).
+//! All I/O goes through [`Platform`], so tests can supply a simulated disk and clock.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! The thread that writes checkpoints: one transaction of committed rows at a time, off the hot path.
+//! The checkpoint thread: writes one transaction of committed rows at a time, off the hot path.
 //!
-//! A full disk puts a checkpoint off, because the log still has everything; any other failure halts
-//! the partition. Files that nobody uses for a while give back their memory, of which each has a part whatever is in
-//! it. Between checkpoints it looks for rot (`cluster::scrubber`). Not here: when a checkpoint is due
-//! (`partition::core`).
+//! A full disk postpones the checkpoint, because the log still has the data; any other failure
+//! halts the partition. Idle table files release their memory, since each has a fixed overhead.
+//! Between checkpoints the thread runs `cluster::scrubber`. `partition::core` schedules
+//! checkpoints.
 
 use std::sync::Weak;
 use std::time::Duration;

@@ -1,6 +1,5 @@
-//! The threads of a node that are no task of the network's runtime: log, tables, copies, runners.
-//!
-//! Not here: what they do, and how they end (`Node::stop`).
+//! Spawns the WAL, checkpoint, snapshot and runner threads, outside the async runtime. `Node::stop`
+//! ends them.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -1,9 +1,9 @@
-//! Brings large texts to their partition ahead of the command that names them, within bounds.
+//! Uploads large payloads to their partition, with bounded memory, before the command that
+//! references them.
 //!
-//! As many bytes as a part may have go when those before them are committed, so others of the partition wait behind
-//! one part and not behind all of them; the last one and the command go together. What a partition has forgotten
-//! meanwhile, because another replica leads or nobody named it for too long, is brought again.
-//! Not here: which texts are large (`payloads`).
+//! Each part is sent after the previous one commits, so other requests wait behind at most one
+//! part. The last part goes with the command. A payload that the partition has dropped meanwhile,
+//! through a leader change or expiry, is uploaded again.
 
 use std::sync::Arc;
 

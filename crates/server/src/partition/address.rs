@@ -1,8 +1,6 @@
-//! How a partition is reached: its address, what may be sent there, and how a sender waits for the
-//! outcome.
+//! A partition's address, the messages it accepts, and waiting for replies.
 //!
-//! Sending never blocks. Whoever waits holds an admitted place, so the number of those who wait is
-//! bounded where they enter. Not here: the thread at the other end (`runner`).
+//! Sending never blocks. Each waiting caller holds an admission permit, which bounds their number.
 
 use tokio::sync::oneshot;
 

@@ -1,8 +1,8 @@
-//! Reads of a partition: questions from outside, and work items for workers.
+//! Evaluates queries and builds work items, both from proposed state.
 //!
-//! Both look at proposed state. A question's answer is held until all it saw is committed; a turn
-//! may leave at once, because it has no outside effect, and an activity is only ever offered after
-//! its cause is committed.
+//! A query result is held until everything it read is committed. A turn may be dispatched
+//! immediately, because it has no external effect. An activity is offered only once its cause is as
+//! durable as the hub requires.
 
 use std::sync::Arc;
 

@@ -1,12 +1,11 @@
-//! The time a leader stamps entries with: the wall clock, checked against the monotonic one.
+//! The leader's clock for stamping entries: the wall clock, slewed against the monotonic clock.
 //!
-//! A wall clock that jumps forward would fire timers early, so a jump is not followed at once: the
-//! stamp goes on by the monotonic clock and closes the gap by at most a tenth of the time that
-//! passes. After a jump backward it goes a tenth slower until the wall clock has caught up: time in a log never goes
-//! back, and if it stood still, so would every timer.
+//! Following a forward jump would fire timers early, so the stamp advances with the monotonic clock
+//! and closes the gap by at most 10% of elapsed time. After a backward jump it runs 10% slow until
+//! the wall clock catches up: log time never decreases, and stopping it would stop every timer.
 //!
-//! In a cluster most of the seeds may say that this node's clock is wrong. Then theirs counts, at once and whichever
-//! way. Not here: what they say (`node::cluster::node_lease`).
+//! If a quorum of seed nodes shows that this node's clock is wrong, their time applies immediately,
+//! in either direction (`node::cluster::node_lease`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,10 +1,10 @@
-//! One replica of one partition: the log driver, the machine's rows and what is held until committed.
+//! One replica of a partition: the Raft driver, the machine's rows, and outputs awaiting commit.
 //!
-//! Synchronous and deterministic: `step` takes an event and a time, and fills `Outputs`. No thread,
-//! channel or clock is in here; `runner` feeds it in a server and `sim` in a simulation. The leader
-//! applies a command when it proposes it and holds each effect for its durability; any other
-//! committed entry is applied when it is committed, and its effects are dropped, because
-//! `outstanding` derives them for the next leader.
+//! Synchronous and deterministic: `step` takes an event and a time, and fills `Outputs`. It uses no
+//! thread, channel or clock; `runner` drives it in the server and `sim` in simulation. The leader
+//! applies a command when proposing it, and holds each effect until it is durable enough. Other
+//! entries are applied on commit and their effects dropped, because `outstanding` derives them for
+//! the next leader.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

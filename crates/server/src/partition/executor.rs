@@ -1,7 +1,8 @@
-//! Performs the effects of one partition: offers to workers, messages to its peers, wake-ups.
+//! Executes a partition's effects: work offers, messages to other partitions and waiter
+//! notifications.
 //!
-//! Losing any of it is harmless: the engine derives it again from state, and a peer that hears
-//! nothing is sent the same again.
+//! Losing one is harmless: the engine re-derives it from state, and unacknowledged messages are
+//! resent.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! What exists only between two epochs: held effects, held answers, timers, what was sent.
+//! Volatile leader state: pending effects and query results, timers and send progress.
 //!
-//! It is made when leadership is established and dropped when it ends, so there is nothing to
-//! forget to stop. Everything here can be derived again from state by `outstanding`.
+//! It is created when leadership is established and dropped when it ends, so nothing needs explicit
+//! cancellation. `outstanding` can rebuild it from the rows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

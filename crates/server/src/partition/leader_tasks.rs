@@ -1,7 +1,7 @@
-//! What a leader does without being asked: due timers, unanswered terminations, unacknowledged
-//! messages, cascades, and handing out again what earlier leaders left.
+//! Leader background tasks: due timers, unconfirmed terminations, message retries, cascades and
+//! redispatch of earlier leaders' work.
 //!
-//! A few at a time, so that new work is admitted before the backlog.
+//! They run a few at a time, so the backlog does not block new work.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Brings rows into the working set: from the overlay where it knows them, else from the tables.
+//! Loads rows into the working set, from the overlay or else from the tables.
 //!
-//! Synchronous, because a command must be applied at its place and at once. Not here: which rows are
-//! needed; the engine names them, and is asked again until it names none.
+//! Loading is synchronous, because a command must be applied immediately and in log order. The
+//! engine is called repeatedly until it reports no missing rows.
 
 use bytes::Bytes;
 use engine::rows::{Key, Needs, Range, WorkingSet};

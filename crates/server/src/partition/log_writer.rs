@@ -1,10 +1,9 @@
-//! The thread that writes the node log: everything waiting becomes one write and one fdatasync.
+//! The WAL thread: batches all pending records into one write and one fdatasync, then notifies the
+//! waiters.
 //!
-//! Whoever waits hears of it afterwards. A full disk is waited for; a failed write or sync ends the
-//! log for good. A runner that has nothing else to do writes by itself while nobody else does: then no
-//! thread is woken for it. What goes wrong there is left to the log thread, which is given the same records,
-//! finds the same and tells it. Not here: which records there are (`replication`) and their bytes
-//! (`storage`), and when a runner has nothing else to do (`partition::runner`).
+//! It waits out a full disk; a failed write or sync stops the WAL permanently. An otherwise idle
+//! runner writes inline if the WAL is free, which saves a thread wake-up. If that fails, it passes
+//! the same records to the WAL thread, which hits the same error and reports it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::SyncSender;

@@ -1,6 +1,4 @@
-//! Which deterministic machine a core runs: a partition of a task hub, or the catalog.
-//!
-//! One match per verb, so that the core is written once. Not here: what the machines decide.
+//! Dispatches to the partition or catalog state machine, so that one core serves both.
 
 use bytes::Bytes;
 use engine::id::{Epoch, LogId, PartitionId};

@@ -1,7 +1,7 @@
-//! The one door into a runner thread: many senders, one receiver that takes everything at once.
+//! A runner's multi-producer, single-consumer queue, drained in batches.
 //!
-//! Senders never block, since runner threads send to each other. Limits are kept where work is
-//! admitted (`Admission`): what is already inside may always be answered.
+//! Senders never block, because runners send to each other. `Admission` enforces limits on entry,
+//! so admitted work can always be answered.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

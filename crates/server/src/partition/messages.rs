@@ -1,7 +1,6 @@
-//! What goes into a partition core and what comes out: plain data, no channels, no futures.
+//! Inputs and outputs of a partition core, as plain data without channels or futures.
 //!
-//! The order duties are written at the fields of [`Outputs`]. Not here: what a command means
-//! (`engine`), and how the outside world is reached (`executor`).
+//! The fields of [`Outputs`] document the ordering requirements.
 
 pub use super::reads::queries::{Query, QueryResult, ReplicationProgress};
 

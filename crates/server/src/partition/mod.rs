@@ -1,12 +1,14 @@
-//! Running partitions: the log driver, the machine and the rows of each, and the threads they run on.
+//! The partition runtime: each replica's Raft driver, state machine and rows, and the threads that
+//! run them.
 //!
-//! - [`core`]: one replica of one partition, synchronous; [`messages`]: what goes in and comes out
-//! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`, [`machine`], [`overlay`]: its parts
-//! - [`runner`]: feeds cores; its `handle`: which thread does; [`executor`]: performs their effects
-//! - `replica`: a replica among others: members, messages, copies of rows
-//! - [`address`], [`mailbox`], [`watch`], [`clock`]: how the rest of the server reaches and hears them
+//! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs
+//! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`,
+//!   [`machine`], [`overlay`]: parts of the core
+//! - [`runner`]: drives cores; [`executor`]: executes their effects
+//! - `replica`: membership, Raft messages and snapshots
+//! - [`address`], [`mailbox`], [`watch`], [`clock`]: the interface to the rest of the server
 //!
-//! Not here: what a command means (`engine`), how bytes stay safe (`storage`, `replication`).
+//! Command semantics are in `engine`, and durability in `storage` and `replication`.
 
 pub mod address;
 mod answers;

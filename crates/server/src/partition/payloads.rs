@@ -1,7 +1,4 @@
-//! Large texts of a command: taken out before it goes to its partition, and brought there first.
-//!
-//! What is left in the command is a reference to the content ([`engine::payload`]). Not here: who waits
-//! for the parts (`uploads`), and what the partition does with them (`engine`).
+//! Extracts a command's large payloads for upload, leaving references ([`engine::payload`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! What a leader does with a command: place, apply, propose, hold its effects, release them.
-//!
-//! Not here: what the leader does without being asked (`leader_tasks`), and the log's own events (`core`).
+//! The leader's command path: assign a position, apply, propose, then hold and release the effects.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
-//! Waiting for an instance to change: pushed, never polled, and free when nobody waits.
+//! Push notifications of instance changes, which cost nothing without waiters.
 //!
-//! A change that nobody waits for is forgotten at once. Not here: what has changed; whoever is woken
-//! reads the instance, and that answer is the truth.
+//! A notification is not stored and carries no data: the woken waiter reads the instance.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,9 +1,9 @@
-//! ActivitiesAreCommitted: in a conservative hub no activity is handed out before the entry that asked
-//! for it is committed. In a speculative one it may be, and of those that were, some belong to a turn
-//! that the log never kept.
+//! ActivitiesAreCommitted: a conservative hub dispatches no activity before its scheduling entry
+//! commits.
 //!
-//! Not here: that answers and messages wait in both (`cluster::requests`), and what comes of an answer to
-//! an activity that no log knows (`results`, `histories`: it must count for nothing).
+//! A speculative hub may, even for a turn that never commits; `results` and `histories` check that
+//! such an activity's result is ignored. `cluster::requests` checks that replies and messages wait
+//! in both modes.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
-//! CatalogIsSound: the catalog's invariants hold after each entry, and between it and the one before.
+//! CatalogIsSound: the catalog's invariants hold after each entry and between consecutive entries.
 //!
-//! An entry is looked at once, where it is applied first: at whoever proposes it. Not here: that the other
-//! replicas come to the same (`digests`).
+//! Each entry is checked once, on its proposer. `digests` covers the other replicas.
 
 use std::collections::BTreeMap;
 

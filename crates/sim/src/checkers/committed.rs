@@ -1,11 +1,11 @@
-//! CommittedImmutable: a position that is committed is committed with the same entry on every
-//! replica, for ever; and what a replica knows to be committed never goes back while it runs.
+//! CommittedImmutable: a committed index has the same entry on every replica forever, and a running
+//! replica's commit index never decreases.
 //!
-//! ReadsAreFresh: an answer holds everything that was committed before its question was asked.
+//! ReadsAreFresh: a result includes everything committed before its query was issued.
 //!
-//! AgesAreHonest: rows that are shown with their age hold everything that was committed then.
+//! AgesAreHonest: a stale read includes everything committed as of its reported age.
 //!
-//! Not here: what the entry does (`digests`). Positions are sampled at the end of batches.
+//! Positions are sampled at the end of batches.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,9 @@
-//! RotChangesNoLog: whatever bits of a node log flip, each group is found with exactly what it had, also where it is
-//! salvaged; or it is in quarantine, or told that a tail was cut off.
+//! RotChangesNoLog: after any bit flips in a WAL, each group is recovered exactly (also by
+//! salvage), quarantined, or notified of a truncated tail.
 //!
-//! QuarantineHasItsDamage: no group is in quarantine unless the log can name a damaged place.
+//! QuarantineHasItsDamage: a group is quarantined only if the WAL can locate corruption.
 //!
-//! Tried on copies of a disk, with the log that a run has left there, and at each start of a log alone (`log_alone`).
-//! Not here: what a node does next (`scenario`).
+//! Checked on copies of the disk that a run leaves behind, and at each start in `log_alone`.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
-//! EverythingIsTold: each committed lifecycle event arrives at the receiver, at least once; in order
-//! for each instance, but for those that the receiver had refused; and it is the same each time.
-//!
-//! Not here: posting (`cluster::webhooks`).
+//! EverythingIsTold: each committed lifecycle event is delivered at least once, with identical
+//! content each time, and in order per instance except for events that the receiver rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 

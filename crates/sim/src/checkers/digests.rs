@@ -1,7 +1,5 @@
-//! StateIsFunctionOfLog: whoever has applied a log up to an entry has the same rows: leader or
-//! follower, before a crash or after the replay, from memory or from the tables.
-//!
-//! Not here: what the rows should be; the program's outcome says that (`outcomes`).
+//! StateIsFunctionOfLog: replicas at the same applied entry have the same rows, whether leader or
+//! follower, before a crash or after replay, in memory or on disk.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
-//! ElectionSafety: a term of a group has at most one leader. TermNeverFalls: what a replica has
-//! promised in a term is remembered by every later process of its node.
+//! ElectionSafety: a group has at most one leader per term. This also detects forgotten votes.
 //!
-//! Not here: votes themselves; two leaders of one term are what a lost vote leads to.
+//! TermNeverFalls: a replica's promises in a term survive restarts.
 
 use std::collections::BTreeMap;
 

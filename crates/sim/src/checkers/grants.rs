@@ -1,7 +1,7 @@
-//! GrantedWhenRaised: a lease is granted only when every partition has its epoch, durably. VotersStay:
-//! who takes a replica's place votes before that one goes, but for a witness, which cannot beside a silent voter.
+//! GrantedWhenRaised: a lease is granted only after every partition has persisted its epoch.
 //!
-//! Not here: that an epoch has one owner (`owners`).
+//! VotersStay: a replacement becomes a voter before the old replica is removed. The exception is a
+//! witness, which cannot while a voter is unresponsive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
-//! What workers are given: TimersNeverEarly, by the log's own clock; DeliveredOnce: no outcome of a
-//! task and no external event twice in one execution, and of calls that cannot be told apart no more
-//! events than were sent; HistoryAppendOnly: within one leadership the
-//! past of a turn begins with the past of the turn before.
+//! Checks the histories sent to workers.
 //!
-//! Not here: what the orchestration makes of it (`program`).
+//! - TimersNeverEarly: no timer fires before its due time, in log time.
+//! - DeliveredOnce: an execution sees no task result or external event twice, and no more identical
+//!   events than were sent.
+//! - HistoryAppendOnly: under one leader, each turn's history extends that of the previous turn.
 
 use std::collections::BTreeMap;
 

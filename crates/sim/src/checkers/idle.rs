@@ -1,7 +1,8 @@
-//! LeaderDozesLast: a leader dozes only after every other member has, in its term. One that did not would take the slow
-//! heartbeats for a leader's end.
+//! LeaderDozesLast: a leader enters idle mode only after every other member has in its term. An
+//! active follower would mistake the slow heartbeats for a leader failure.
 //!
-//! Not here: that they still do. A replica may wake at any time, and its last answer may be long on its way.
+//! Followers need not still be idle: one may wake at any time, and its last response may be
+//! delayed.
 
 use std::collections::BTreeSet;
 

@@ -1,14 +1,15 @@
-//! MembersAreOfTheLog: whoever has a log up to an entry knows the same members as of it, also after a restart, a
-//! compaction, or with another's rows in its place.
+//! MembersAreOfTheLog: replicas agree on the membership at each entry, also after a restart,
+//! compaction or snapshot.
 //!
-//! SettledIsKept: a replica comes back with the members that it has called settled, or with newer ones; on its word
-//! others have removed theirs.
+//! SettledIsKept: a replica restarts with the membership that it reported as settled, or a newer
+//! one, because other nodes have deleted replicas on that basis.
 //!
-//! WitnessHasWhatIsLacked: a witness has every entry that a voter with rows lacks.
+//! WitnessHasWhatIsLacked: a witness has every entry that a full voter lacks.
 //!
-//! InstalledIsDurable: another's rows take a replica's place only when its log durably begins behind them.
+//! InstalledIsDurable: a snapshot replaces a replica's rows only once its log durably starts after
+//! the snapshot.
 //!
-//! Not here: which members there should be (`grants`, `control::settled`). Positions are sampled at the end of batches.
+//! Positions are sampled at the end of batches.
 
 use std::collections::BTreeMap;
 

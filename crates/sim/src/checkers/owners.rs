@@ -1,7 +1,5 @@
-//! OneSite: a lease epoch has the same site and app in every partition, and while a replica leads, the epoch
-//! of its partition never falls. So no two own a partition, and nobody gets it back by an old grant.
-//!
-//! Not here: that what was handed out in one epoch counts in no other (`results`).
+//! OneSite: a lease epoch has the same site and app in every partition, and a leader's epoch never
+//! decreases. A partition thus never has two owners, and a stale grant cannot restore an old one.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
-//! OneResultPerTask: of all answers to one activity, and of all answers to one turn, at most one is
-//! ever confirmed. OneOwner: the answer to a turn or a batch counts only in the epoch that handed it out.
+//! OneResultPerTask: at most one result is acknowledged per activity and per turn.
 //!
-//! Not here: whether work is done at all (`outcomes`).
+//! OneOwner: a turn or batch result is accepted only in the epoch that dispatched it.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
-//! ServesWhileGranted: what can be seen outside leaves a node only while a majority of the seeds lets it serve, as
-//! the seeds count that themselves.
-//!
-//! Not here: what the node believes.
+//! ServesWhileGranted: a node has externally visible effects only while a quorum of seed nodes
+//! grants its lease, as measured by the seed nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
-//! LeaseFollowsItsModel: each change of a lease's record is a step that its model allows, and a version of it is the
-//! same whoever tells it.
+//! LeaseFollowsItsModel: each change to a lease record is a step of the model, and each version is
+//! identical on all nodes.
 //!
-//! What the model's steps come to is gone through by a model checker (`models::lease_worlds`). Not here: partitions
-//! (`owners`, `grants`).
+//! `models::lease_worlds` model-checks those steps.
 
 use std::collections::BTreeMap;
 

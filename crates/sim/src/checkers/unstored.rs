@@ -1,7 +1,5 @@
-//! TablesSetThePace: a replica whose tables lack more than they may adds nothing to its log for a client or its leader,
-//! and fires no timers.
-//!
-//! Not here: that what has waited is carried out or refused in the end (`outcomes`).
+//! TablesSetThePace: a replica whose checkpoint backlog exceeds its limit appends no client or
+//! leader entries and fires no timers.
 
 use engine::partition::command::Command;
 use replication::Role;

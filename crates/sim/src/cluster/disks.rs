@@ -1,7 +1,7 @@
-//! The log thread and the store thread of each process, played by the queue.
+//! Models each process's WAL and checkpoint threads on the event queue.
 //!
-//! Not here: what the records mean. Everything that waits becomes one append and one sync; those
-//! who wait for it hear a little later, and a crash may come between.
+//! All pending records become one append and one sync. Waiters are notified slightly later, and a
+//! crash may come in between.
 
 use std::sync::Arc;
 

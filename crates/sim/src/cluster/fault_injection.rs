@@ -1,7 +1,6 @@
-//! Faults happen, and end.
+//! Injects and heals the faults that `faults` schedules.
 //!
-//! Not here: which and when (`faults`). A fault that has no object any more, such as a node that is
-//! down already, does nothing.
+//! A fault without a valid target, such as crashing a node that is down, does nothing.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,7 @@
-//! The hub's lease moves to another site: what a catalog and those who hear of it do, played.
+//! Models the catalog's part in moving the hub's lease to another site.
 //!
-//! Leaders are asked to raise their partitions, which may be lost, and is said again late; some nodes hear
-//! of the new owner by themselves. Not here: what must hold (`checkers::owners`).
+//! Requests to raise a partition's epoch may be lost or repeated late. Some nodes learn of the new
+//! owner independently.
 
 use engine::id::PartitionId;
 use engine::partition::command::{Command, RaiseEpoch};

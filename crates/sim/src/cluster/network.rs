@@ -1,6 +1,7 @@
-//! Links between nodes: they delay, lose, double and thereby reorder, and can be cut one way.
+//! Links between nodes, which delay, drop, duplicate and reorder messages and can be cut in one
+//! direction.
 //!
-//! Not here: clients and workers, whose calls are only delayed; they repeat what is not answered.
+//! Client and worker calls are only delayed, and are retried if unanswered.
 
 use std::collections::BTreeSet;
 

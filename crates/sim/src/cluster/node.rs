@@ -1,7 +1,6 @@
-//! One machine: a disk that survives, a clock, and at most one process.
+//! A simulated machine: a persistent disk, a clock and at most one process.
 //!
-//! Not here: what the process does (`process`). Dying halts the disk first, so that nothing which is
-//! dropped afterwards can still write.
+//! A crash halts the disk first, so that destructors cannot write.
 
 use std::sync::Arc;
 use std::time::Duration;

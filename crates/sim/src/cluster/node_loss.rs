@@ -1,7 +1,7 @@
-//! A node is lost with its disk; or its disk lies, and it comes back with less than it had acknowledged.
+//! Loses a node with its disk, or restarts it without some acknowledged writes.
 //!
-//! Either happens only where the others can do without it. Not here: making a damaged
-//! replica anew where it is (`control::repair`); a node whose disk has lied is lost, and removed.
+//! Both happen only if the other nodes can tolerate it. A node that lost writes is then removed;
+//! `control::repair` covers rebuilding in place.
 
 use engine::id::PartitionId;
 use platform::fault::Restart;

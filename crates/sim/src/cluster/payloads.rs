@@ -1,8 +1,7 @@
-//! Large texts on their way: on some seeds nearly every text is one, goes in tiny parts, and some of
-//! them are lost.
+//! Payload uploads. On some seeds nearly every payload is stored out of line and sent in tiny
+//! parts, some of which are lost.
 //!
-//! Not here: what a partition does with them (`engine`), and what they must come to: programs' sums and
-//! ledgers are made of these texts, so a wrong byte changes them.
+//! Program checksums and ledgers depend on the payloads, so they expose any wrong byte.
 
 use std::time::Duration;
 

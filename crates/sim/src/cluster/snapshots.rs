@@ -1,8 +1,7 @@
-//! Carrying a replica's rows to one that entries cannot bring up to date.
+//! Transfers snapshots to replicas that the log cannot catch up.
 //!
-//! Not here: who needs them and when they count (the core), the files (`storage::tables::snapshot`). A copy
-//! is taken at once and arrives later, late, twice or never; what the receiver's disk does to it while
-//! it is written is the disk's business.
+//! A snapshot is taken instantly, and may be delayed, duplicated or lost. Writing it is subject to
+//! the receiver's disk faults.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
-//! The schedule of each partition: its leader's ticker looks at a clock that may be wrong and
-//! proposes what it finds due, early and twice.
-//!
-//! Not here: which ticks there are and what becomes of them, which are the server's own.
+//! Drives the production schedule logic on each leader, with a faulty clock and early or duplicate
+//! proposals.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::Command;

@@ -1,8 +1,8 @@
-//! Lifecycle events leave the world: each leader's courier takes its steps, a receiver takes posts, fails or
-//! refuses them for good. What was refused somebody sends again once all is well.
+//! Drives the production webhook sender on each leader, against a receiver that accepts, fails or
+//! permanently rejects posts.
 //!
-//! Not here: the courier, which is the server's own. What it learns of its partition it is told as
-//! anybody is: in committed answers, or never.
+//! Dead letters are redelivered after the faults end. Like any client, the sender sees only
+//! committed replies, which may be lost.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! What is harmed on the disks of a whole cluster. Most seeds have none of it.
-//!
-//! Not here: harming it (`control::corruption`).
+//! Plans the disk corruption that `control::corruption` injects into a cluster. Most seeds have
+//! none.
 
 use engine::id::PartitionId;
 use platform::fault::SimEntropy;

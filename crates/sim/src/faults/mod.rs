@@ -1,7 +1,7 @@
-//! What breaks in a run, and when: data, drawn from the seed before the run begins.
+//! A run's fault schedule, generated from the seed in advance and executed by
+//! `cluster::fault_injection`.
 //!
-//! Not here: breaking it (`cluster::fault_injection`). Each kind has its share; a run has a few of them,
-//! so that a failing one can be understood.
+//! Each kind has a weight. A run has only a few faults, which keeps failures understandable.
 
 pub mod damage;
 pub mod whole;

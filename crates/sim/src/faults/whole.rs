@@ -1,6 +1,5 @@
-//! What breaks in a whole cluster: nodes, sites, and whoever leads the catalog while a lease moves.
-//!
-//! Not here: breaking it (`cluster::fault_injection`).
+//! Schedules cluster-level faults: of nodes, of sites, and of the catalog leader during a lease
+//! move.
 
 use platform::fault::{Restart, SimEntropy};
 

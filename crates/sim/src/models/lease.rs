@@ -1,7 +1,7 @@
-//! What the record of a lease may become, whoever asks for it and why.
+//! The allowed transitions of a lease record, regardless of requester or reason.
 //!
-//! `lease_worlds` shows that these steps keep a hub with one owner; the checker `steps` compares each change that a
-//! simulated catalog makes with them. Not here: who may ask for which step (`engine::catalog::lease`).
+//! `lease_worlds` shows that they preserve a single owner. The `steps` checker compares each
+//! simulated catalog change with them.
 
 /// An epoch, and whose it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

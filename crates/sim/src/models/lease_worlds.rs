@@ -1,8 +1,8 @@
-//! All that can become of a hub's lease between three sites, two of which can own it and one has witnesses only: links
-//! cut and mended, hubs handed over, failed over, sent back and given up, messages late, a catalog restored.
+//! Model-checks a hub's lease across two eligible sites and one witness site.
 //!
-//! `stateright` goes through every order of it. Not here: the machines that follow these rules
-//! (`engine/tests/engine/models`, and the checker `steps`).
+//! `stateright` explores every interleaving of link failure and repair, handover, failover,
+//! failback, abort, message delay and catalog restore. `engine/tests/engine/models` and the `steps`
+//! checker test the implementation against these rules.
 
 use stateright::{Checker as _, Model, Property};
 

@@ -1,7 +1,6 @@
-//! Rules told once more in as few words as possible, so that a model checker can go through all that follows from
-//! them, and a run can be compared with them.
+//! Minimal reference models, for exhaustive model checking and for comparison with runs.
 //!
-//! Not here: models that drive the machines themselves (`engine/tests/engine/models`).
+//! Models that drive the real state machines are in `engine/tests/engine/models`.
 
 pub mod lease;
 #[cfg(test)]

@@ -1,10 +1,8 @@
-//! What clients do: each has one orchestration, a program for it, and a script of calls that it
-//! repeats until they are answered.
+//! Client workloads: each client has one orchestration, its program, and a script of calls that it
+//! retries until answered.
 //!
-//! - `clients`: the state of each client and what it calls next; [`scripts`]: drawn from the seed.
-//! - `background`: work beside theirs that does not stop; `auxiliary`: what else is asked, on some seeds.
-//!
-//! Not here: delivering calls (`cluster`).
+//! - `clients`: client state; [`scripts`]: scripts generated from the seed
+//! - `background`: continuous traffic; `auxiliary`: other requests, on some seeds
 
 mod auxiliary;
 pub(crate) mod background;

@@ -1,8 +1,8 @@
-//! How the cluster and its parts are: what nodes and watchdogs report, and what follows from it.
+//! Cluster health, aggregated from the reports of nodes and watchdogs.
 //!
-//! `reports` keeps what is said, `verdict` judges by a policy, `observed` adds what the layout shows. The model is that
-//! of Service Fabric's health store, whose entities are *subjects* here. Not here: acting on it; nothing in the cluster
-//! waits for a verdict.
+//! `reports` stores reports, `observed` derives findings from the layout, and `verdict` applies a
+//! policy. The model is Service Fabric's health store, whose entities are *subjects* here. Health
+//! is informational: nothing in the cluster waits for a verdict.
 
 mod observed;
 mod reports;

@@ -1,6 +1,6 @@
-//! Every subject there is, with what the layout shows against it: derived when somebody asks, kept nowhere.
+//! Lists all health subjects, with findings derived on demand from the cluster layout.
 //!
-//! Not here: what only a node knows of itself, such as a full disk; it reports that.
+//! Node-local conditions, such as a full disk, arrive as reports instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 

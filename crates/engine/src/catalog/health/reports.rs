@@ -1,7 +1,7 @@
-//! What is reported: one row for each subject, source and property, which the next report replaces.
+//! Health reports: one row per subject, source and property, replaced by the next report.
 //!
-//! Not here: what a report means once its time is over (`verdict`). Nothing runs by a clock: rows that count no more
-//! go when a new one comes.
+//! There is no timer: obsolete rows are deleted when a new report arrives. `verdict` interprets
+//! expired reports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

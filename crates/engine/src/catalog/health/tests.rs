@@ -1,6 +1,6 @@
 //! Verdicts on a cluster of three nodes and a hub of two partitions.
 //!
-//! Not here: which reports the catalog takes (`tests/scenarios/catalog/health.txt`).
+//! `tests/scenarios/catalog/health.txt` covers which reports the catalog accepts.
 
 use super::*;
 use crate::time::Timestamp;

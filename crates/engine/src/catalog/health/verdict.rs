@@ -1,6 +1,5 @@
-//! From what is found of each subject to how it is: as the worst of its own findings, and of its parts by a policy.
-//!
-//! Not here: which subjects there are (`observed`).
+//! Computes a subject's health: the worst of its own findings and its children's policy-aggregated
+//! health.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! What can be asked of a hub's lease: the log's format, as all commands.
-//!
-//! Not here: what is done about it (the lease's door).
+//! App lease commands. Part of the log format.
 
 use crate::catalog::lease::record::LeasePolicy;
 use crate::id::LogId;

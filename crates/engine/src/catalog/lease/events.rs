@@ -1,15 +1,18 @@
-//! What became of a lease since somebody was last told, from the record and its receipts alone.
+//! Derives unpublished lease events from the lease record and its receipts.
 //!
-//! ```text
-//! on its way by hand: handover_started    by failover: failover
-//! arrived    by hand: released, acquired, handover_completed    by failover: lost, acquired
-//! back where it was:  handover_aborted
-//! its site gone, and it stays there: unowned    back: acquired
-//! ```
+//! | Transition | Events |
+//! |---|---|
+//! | handover begins | `handover_started` |
+//! | handover completes | `released`, `acquired`, `handover_completed` |
+//! | failover begins | `failover` |
+//! | failover completes | `lost`, `acquired` |
+//! | move is rolled back | `handover_aborted` |
+//! | owner site is down and the lease stays | `unowned` |
+//! | owner site recovers | `acquired` |
 //!
-//! Nothing is kept for this: whoever leads the hub's first partition asks, and the feed of that partition
-//! remembers how far it is (`partition::feed`). A move that began and was given up while nobody led the
-//! partition is told by its end only.
+//! The catalog stores nothing for this. The leader of the hub's first partition polls, and its feed
+//! holds the cursor (`partition::feed`). If a move begins and aborts while that partition has no
+//! leader, only its end is published.
 
 use super::record::{Lease, LeaseCause, LeaseChange, LeaseMove, Party};
 use crate::partition::command::Moment;

@@ -1,7 +1,8 @@
-//! Whether a hub goes back to the site that it prefers, by itself: only where its policy says so, and only
-//! through every gate.
+//! Decides on automatic failback to a hub's preferred site: the policy must enable it and every
+//! gate must pass.
 //!
-//! Not here: finding the facts, and moving it (`server`). Part of the log's format: numbers are never reused.
+//! `server` collects the inputs and moves the lease. Part of the log format: numbers are never
+//! reused.
 
 use std::fmt;
 use std::time::Duration;

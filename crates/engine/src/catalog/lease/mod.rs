@@ -1,18 +1,19 @@
-//! Who owns a hub, a site and an app there: the lease is with them, or on its way to others.
+//! The app lease: which site and app own a hub, and any move in progress.
 //!
 //! ```text
-//! at rest   --(move: another site or app)-->                             on its way, next epoch
-//! at rest   --(renew: the same site)-->                                  on its way, next epoch
-//! at rest   --(its site is gone, or back: noted)-->                      at rest
-//! at rest   --(a way back is proposed, or approved: noted)-->            at rest
-//! on its way --(grant of its epoch: every partition has it)-->           at rest
-//! on its way --(given up, or expired)-->                                 on its way back, next epoch
-//! on its way --(failover: the site that it goes to is gone)-->           on its way elsewhere, next epoch
+//! stable --(move to another site or app)-->           moving, next epoch
+//! stable --(renew at the same site)-->                moving, next epoch
+//! stable --(owner site recorded as down or up)-->     stable
+//! stable --(failback proposed or approved)-->         stable
+//! moving --(grant: every partition has the epoch)-->  stable
+//! moving --(aborted or expired)-->                    moving back, next epoch
+//! moving --(failover: the target site is down)-->     moving elsewhere, next epoch
 //! ```
 //!
-//! Epochs only rise, also where a move is given up: some partitions may have its epoch already. Not here:
-//! carrying a move to the partitions (`server`), which needs nothing but this record, and which turns count
-//! (`partition::apply`). A hub without a record is at the site of node 1, as all were before there were leases.
+//! An abort also raises the epoch, because some partitions may already have the aborted one.
+//! `server` propagates a move from this record alone, and `partition::apply` fences stale turns. A
+//! hub without a record belongs to the site of node 1, for compatibility with data that predates
+//! leases.
 
 mod command;
 mod events;

@@ -1,6 +1,4 @@
-//! Which moves a lease allows, and what a move is that takes the place of another.
-//!
-//! Not here: storing any of it (the lease's door).
+//! Validates lease moves, including those that supersede a move in progress.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! What a hub's operators may want of its lease, and what contradicts itself.
-//!
-//! Not here: sites that nobody is at (the lease's door), which only the catalog knows.
+//! A hub's lease policy and its consistency checks. The parent module checks that its sites have
+//! nodes.
 
 use std::collections::BTreeSet;
 

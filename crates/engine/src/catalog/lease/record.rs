@@ -1,7 +1,7 @@
-//! What the catalog says of who owns a hub, as it is stored, sent to other nodes and looked at.
+//! The lease record, as stored, sent between nodes and queried (version 1). Field numbers are never
+//! reused.
 //!
-//! Not here: what may become of it (the lease's door), and who owns a partition at this moment: that is
-//! what the partition's own log says. Format of version 1: field numbers are never reused.
+//! A partition's own log, not this record, determines the partition's current owner.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Writes of which nobody knows what came of them, in the receipt of the change of owner that they fell into.
+//! Records writes with an unknown outcome in the receipt of the ownership change that they
+//! overlapped.
 //!
-//! Each node knows only what it answered itself, and adds that once it has heard of the change. Not here: which
-//! answers those are (`server`).
+//! Each node knows only its own responses, and adds them when it learns of the change.
 
 use crate::catalog::rows::{lease_change_key, lease_changes};
 use crate::catalog::{LeaseChange, Refusal, Reply, State};

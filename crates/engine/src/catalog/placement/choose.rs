@@ -1,8 +1,7 @@
-//! The search: nodes one by one, each where it costs least, then exchanges while one is cheaper.
+//! Placement search: picks nodes greedily by cost, then swaps nodes while that lowers the cost.
 //!
-//! Not here: what the answer is for (`place`, `moves`). Over the tree of fault domains alone a
-//! choice that no single exchange makes cheaper is the cheapest there is; where sites cut across the tree,
-//! exchanges of two are tried as well.
+//! On the fault-domain tree alone, a choice that no single swap improves is optimal. If sites cut
+//! across the tree, the search also tries double swaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
-//! Fault domains as paths from the outside in: `/region/zone/rack`, and what a level of them is.
+//! Fault domain paths (`/region/zone/rack`, outermost first) and their levels.
 //!
-//! Not here: which paths are allowed (`catalog::is_domain_path`). A path that ends before a level stands
-//! for itself there: a node whose zone nobody told shares it with all others of its region that say as
-//! little.
+//! A path that ends above a level is its own domain at that level: all nodes of a region that
+//! specify no zone share one zone. `catalog::is_domain_path` validates paths.
 
 use std::collections::BTreeSet;
 use std::fmt;

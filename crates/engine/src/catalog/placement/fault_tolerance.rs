@@ -1,8 +1,9 @@
-//! Which failures a layout survives, and how far each group is from the end.
+//! Fault-tolerance analysis: which failures a layout survives, and each group's margin to quorum
+//! loss.
 //!
-//! Not here: choosing a layout. A group goes on while a majority of its replicas lives; pairs of domains
-//! are of one level. The one thing to know: a group has at most nine replicas, so only its own domains need
-//! looking at, however many there are.
+//! A group survives while a quorum of its replicas is up. Pairs of domains are taken from one
+//! level. A group has at most nine replicas and only their domains matter, so the cost is
+//! independent of the total number of domains.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,9 +1,10 @@
-//! Who should lead each partition: one answer to all who want something of leaders.
+//! Chooses each partition's preferred leader.
 //!
-//! First where a person has put it, then at the site that owns the hub, then on a node that is not slow, then in the
-//! domain that it prefers, then on the node that leads least. The last is done a few partitions at a time, the others
-//! at once. Each step makes the leaders more even, so they come to an end. Whoever leads a partition that should
-//! be led elsewhere hands it over (`server`). The catalog's own leader is as good anywhere but on a slow node.
+//! In order of priority: the operator's pin, the hub's owner site, a node that is not slow, the
+//! preferred domain, the node with the fewest leaderships. The last rule moves a few partitions at
+//! a time and the others apply at once. Each balancing step reduces the imbalance, so balancing
+//! terminates. The current leader performs the transfer (`server`). The catalog leader moves only
+//! off a slow node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

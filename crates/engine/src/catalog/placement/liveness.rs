@@ -1,9 +1,9 @@
-//! Nodes that nobody hears: they get nothing new, and after a while others take their place.
+//! Tracks unresponsive nodes: they receive no new replicas, and are replaced after a timeout.
 //!
-//! Pure: it is told who is heard, and what time it is. It may be wrong in one direction only: whoever cannot
-//! know counts anew, so that a node is replaced late rather than for nothing. That is so where half of all
-//! nodes or more are silent (a disaster, or this node is cut off), and where nobody has looked for a while
-//! (this process stood still). Not here: hearing (`server`), and where replicas go (`moves`).
+//! The caller supplies the time and the reachable nodes. When the evidence is unreliable the
+//! timeout restarts, so a node is replaced late rather than needlessly. That happens if at least
+//! half of the nodes are unresponsive (a disaster, or this node is isolated), and after a gap in
+//! observations (this process was paused).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,14 +1,19 @@
-//! On which nodes a partition's replicas should be: arithmetic over the catalog's views, nothing else.
+//! Replica placement, as pure functions of the catalog's views.
 //!
-//! [`place`] chooses the nodes of one partition or says why not, [`next_moves`] what to change when nodes
-//! come and go, for the catalog itself too, and [`outlook`] which failures the layout
-//! survives. Not here: doing it (`PlaceReplicas`, and the leader of each group).
+//! [`place`] chooses one partition's nodes or explains why it cannot. [`next_moves`] rebalances all
+//! groups, the catalog included, as nodes join and leave. [`outlook`] reports which failures the
+//! layout survives. `PlaceReplicas` and each group's leader execute the result.
 //!
-//! Only nodes with room, where the hub's policy lets it be, are chosen from.
-//! The rules, in order: the loss of one domain of the level that the hub wants to survive leaves a
-//! majority; no site has a majority; replicas are spread evenly at each level, from the outside in. The
-//! first two hold where the layout allows it, and for them alone one replica may be a witness, which keeps the
-//! log and no rows. Then: a replica where leaders are preferred, few moves, other upgrade domains, nodes with little.
+//! Candidates are nodes with spare capacity that the hub's policy allows. The rules, by priority:
+//!
+//! 1. A quorum survives the loss of one domain at the level that the hub must tolerate.
+//! 2. No site holds a quorum.
+//! 3. Replicas are spread evenly at each level, outermost first.
+//! 4. Tie-breakers: a replica in the preferred leader domain, few moves, distinct upgrade domains,
+//!    lightly loaded nodes.
+//!
+//! The first two hold if the topology allows. Only to satisfy them, one replica may be a witness,
+//! which stores the log but no rows.
 
 mod choose;
 mod domains;

@@ -1,9 +1,10 @@
-//! What to change next when nodes come and go: a replica of a group at a time.
+//! Plans rebalancing, one step per group at a time.
 //!
-//! A step brings one replica or takes one that is too many, or two where one alone would make their number even; or it has
-//! one take another's place; nothing is taken without that. Each step makes the layout better by the hard rules, gives
-//! a leaving node's replica away, or evens out what nodes hold without making the layout worse, so steps come to an
-//! end. Not here: making it so. Whoever asks again before a group has become what it is to be leaves that group out.
+//! A step replaces a replica, adds one or removes a surplus one (two, if one would leave an even
+//! count). No other replica is removed without a replacement. Each step improves the layout under
+//! the hard rules, moves a replica off a leaving node, or evens out load without worsening the
+//! layout, so rebalancing terminates. The caller must exclude groups that have not finished their
+//! last step.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
-//! Why a partition cannot be placed, by elimination, and what a layout does not give.
+//! Explains why a partition cannot be placed, and which guarantees a layout lacks.
 //!
-//! Not here: the choice (`choose`). A node is passed over for one reason, the first that holds.
+//! Each rejected node is counted under the first reason that applies.
 
 use std::collections::BTreeMap;
 use std::fmt;

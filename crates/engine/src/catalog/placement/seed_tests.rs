@@ -1,6 +1,4 @@
-//! How many nodes vote on the catalog and which, after the moves that a running cluster makes.
-//!
-//! Not here: the partitions of hubs (`tests`).
+//! Tests the number and choice of catalog voters after rebalancing.
 
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
 

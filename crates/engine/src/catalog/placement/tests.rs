@@ -1,7 +1,7 @@
-//! Random topologies: the rules hold where arithmetic allows, and moves come to an end.
+//! Tests on random topologies that the placement rules hold where feasible and that rebalancing
+//! terminates.
 //!
-//! Not here: how a choice is found (`choose`), and the catalog's own voters (`seed_tests`). What arithmetic allows is
-//! counted anew, or by trying all.
+//! Feasibility is computed independently or by exhaustive search.
 
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
 

@@ -1,6 +1,4 @@
-//! Where a witness is put, and where it is not.
-//!
-//! Not here: layouts without one (`tests`), and what a witness does (`replication`).
+//! Tests when and where a witness is placed.
 
 #![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
 

@@ -1,6 +1,4 @@
-//! A peer confirms, durably, our messages up to a number.
-//!
-//! Not here: sending again what is not confirmed (`outstanding`).
+//! Applies a peer partition's durable acknowledgement of outbox messages up to a sequence number.
 
 use crate::id::PartitionId;
 use crate::limits;

@@ -1,8 +1,8 @@
-//! What an orchestration asks for, one action after the other, each with its confirmation event.
+//! Applies a turn's actions in order, each with its confirmation event.
 //!
-//! Not here: ending and continuing as new, which come after all actions of the list. Actions beside
-//! an ending count too: what they send is sent, what they schedule runs, and nobody hears of it.
-//! Only beside a failure there may be some that were done long ago, and those are not done again.
+//! Completion and continue-as-new come after all other actions. Actions that accompany a completion
+//! still take effect, but their results are discarded. A failure may come with actions that were
+//! executed earlier; those are not repeated.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! A worker answers an activity.
+//! Applies an activity result.
 //!
-//! Not here: leases. The first outcome of a task that is still open counts, whichever epoch it ran
-//! under, as long as the lineage is ours; any later one changes nothing.
+//! The first result for an open task wins, from any epoch of the current lineage. Later results
+//! change nothing.
 
 use crate::event::{EventKind, TaskCompleted, TaskFailed};
 use crate::mutants;

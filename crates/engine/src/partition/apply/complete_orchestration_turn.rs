@@ -1,8 +1,7 @@
-//! A worker answers a turn: what it consumed, what it asks for.
+//! Applies a worker's turn result: the consumed events and the requested actions.
 //!
-//! Not here: what each action does (`actions`), continuing as new (`continue_as_new`). The answer
-//! counts only if epoch, execution and turn are exact. One entry takes the consumed events, the
-//! confirmation events and all effects of the actions, or nothing.
+//! Epoch, execution and turn must match exactly. One entry atomically records the consumed events,
+//! the confirmation events and all effects of the actions.
 
 use crate::event::{CompleteOrchestration, EventKind, FailureDetails, OrchestratorStarted};
 use crate::mutants;

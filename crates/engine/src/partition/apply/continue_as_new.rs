@@ -1,7 +1,7 @@
-//! An orchestration goes on as a new execution: same instance, empty history.
+//! Continue-as-new: starts a new execution of the instance with an empty history.
 //!
-//! Not here: the rest of the turn's actions, done before. What waits in the inbox stays where it
-//! is; the new start and what the worker carries over go before it.
+//! Runs after the turn's other actions. Pending inbox events stay in place; the new start event and
+//! the carried-over events are prepended.
 
 use crate::event::{CompleteOrchestration, EventKind, HistoryEvent};
 use crate::mutants;

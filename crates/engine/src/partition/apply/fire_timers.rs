@@ -1,6 +1,7 @@
-//! Timers, scheduled starts, scheduled operations and idle payloads whose time has come, a page of each.
+//! Processes one page each of due timers, scheduled starts, scheduled operations and expired
+//! payloads.
 //!
-//! Not here: any clock. The entry's own time decides, and a late fire is fine, an early one never.
+//! The entry's timestamp decides what is due. A timer may fire late but never early.
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
-//! How an instance begins, ends and goes: shared by the commands that cause it.
-//!
-//! Not here: who may ask for it (each command's file).
+//! Instance creation, completion and removal, shared by several commands.
 
 use crate::event::{
     EventKind, ExecutionCompleted, ExecutionStarted, FailureDetails, OrchestrationInstance,

@@ -1,7 +1,8 @@
-//! A work item that no worker can take, or that failed too often.
+//! Handles a work item that no worker can run or that failed too often, as counted by
+//! `server::dispatch`.
 //!
-//! Not here: counting attempts (`server::dispatch`). An activity is failed, so that its
-//! orchestration can decide; an orchestration is held with its reason until somebody resumes it.
+//! An activity fails, so its orchestration can react. An orchestration is marked stuck, with the
+//! reason, until it is resumed.
 
 use crate::event::{EventKind, FailureDetails, TaskFailed};
 use crate::partition::apply::{event, terminate};

@@ -1,7 +1,7 @@
-//! A new leadership or a new lease begins: what this log says is who owns the partition.
+//! Records a new leader term or app lease. The partition's log is the authority on its owner.
 //!
-//! Not here: granting leases. A lower lineage or lease is refused, so the order of grants cannot
-//! be undone by a late one, and a lease that is given to another owner is not the same lease.
+//! A lower lineage or lease epoch is refused, so a delayed grant cannot undo a newer one. So is the
+//! same lease epoch with a different owner.
 
 use crate::mutants;
 use crate::partition::command::RaiseEpoch;

@@ -1,6 +1,7 @@
-//! A client delivers an external event: it waits in the inbox, whatever the instance does now.
+//! Appends an external event to the inbox of an unfinished instance, or drops it if the instance
+//! has ended.
 //!
-//! Not here: matching names, which is the worker's. An event for an ended instance is dropped.
+//! The worker matches event names.
 
 use crate::event::{EventKind, EventRaised};
 use crate::limits;

@@ -1,8 +1,8 @@
-//! Messages of another partition, or of this one to itself, arrive.
+//! Applies messages from another partition, or from this one, exactly once.
 //!
-//! Not here: sending. Each message is done once: the cursor passes over what has arrived, a gap
-//! ends the run, and the acknowledgement says how far it got. Messages of another lineage are
-//! parked, because nobody here can know whether they were done before.
+//! The cursor skips duplicates, processing stops at a gap, and the acknowledgement reports the
+//! position reached. Messages of another lineage are parked, because the receiver cannot tell
+//! whether they were already applied.
 
 use crate::event::{
     EventKind, FailureDetails, SubOrchestrationInstanceCompleted, SubOrchestrationInstanceFailed,

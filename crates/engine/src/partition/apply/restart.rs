@@ -1,7 +1,7 @@
-//! A client begins an ended instance anew, under its own id.
+//! Restarts a finished instance under the same id.
 //!
-//! Not here: a restart under another id, which is a start like any other (`ingress`). What
-//! the instance was begun with is kept; its history, its parent and its children are not.
+//! The start parameters are kept; history, parent and children are not. `ingress` turns a restart
+//! under a new id into an ordinary start.
 
 use crate::mutants;
 use crate::partition::apply::lifecycle::{self, Reach};

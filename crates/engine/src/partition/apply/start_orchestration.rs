@@ -1,8 +1,8 @@
-//! A client creates an instance.
+//! Creates an instance. `ingress` has validated names and sizes.
 //!
-//! Not here: checking names and sizes (`ingress`). An id in use is refused, unless the
-//! policy names the status of the instance that has it: then that one is ended and removed first.
-//! A start that comes again is known by the execution that it names, so it needs no row for that.
+//! An id in use is refused, unless the reuse policy lists the existing instance's status; that
+//! instance is then ended and removed first. A retried start is recognised by its execution id, so
+//! it needs no deduplication row.
 
 use crate::id::InstanceId;
 use crate::mutants;

@@ -1,7 +1,6 @@
-//! Clears away what an ended execution or a removed instance left behind, a page at a time.
+//! Deletes the rows of ended executions and removed instances, a page at a time.
 //!
-//! Not here: deciding what is left behind (`lifecycle`, `continue_as_new`). The rows are named by
-//! numbers nobody uses any more, so nothing depends on when this happens.
+//! Their keys hold numbers that are no longer in use, so the timing does not affect correctness.
 
 use bytes::Bytes;
 

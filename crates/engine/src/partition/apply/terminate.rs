@@ -1,8 +1,7 @@
-//! A client, a parent or the leader ends an instance.
+//! Terminates an instance at the request of a client, its parent or the leader.
 //!
-//! Not here: the worker's confirmation (`complete_orchestration_turn`). What no worker has begun,
-//! no worker can take, or is suspended, ends at once; otherwise the worker is asked, and the leader
-//! forces the end if no answer comes.
+//! A pending, stuck or suspended instance ends immediately. Otherwise a worker must confirm
+//! (`complete_orchestration_turn`), and the leader forces termination after a timeout.
 
 use crate::event::{EventKind, ExecutionTerminated};
 use crate::partition::apply::event;

@@ -1,7 +1,6 @@
-//! What must hold of entities, one function per name.
+//! Entity invariants, one function each.
 //!
-//! Not here: the order of operations and what comes of them, which only a history of many commands
-//! shows (the simulation's).
+//! The simulator checks the order and results of operations, which span many commands.
 
 use std::collections::BTreeSet;
 

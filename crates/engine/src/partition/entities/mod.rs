@@ -1,11 +1,11 @@
-//! Entities as others see them: what can be asked of them, what is shown, what must hold.
+//! The public interface of entities.
 //!
 //! - `command`: requests and messages
-//! - `view`: questions
-//! - `waits`: circles among those who wait for locks
-//! - `invariants`: what is checked of their rows
+//! - `view`: queries
+//! - `waits`: deadlock detection
+//! - `invariants`: row checks
 //!
-//! Not here: their rows (`state::entities`) and what a command does with them (`apply::entities`).
+//! Rows are in `state::entities` and command handlers in `apply::entities`.
 
 pub(crate) mod command;
 pub(crate) mod invariants;

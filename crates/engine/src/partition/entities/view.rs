@@ -1,6 +1,4 @@
-//! Questions about entities: the batch to hand out, an entity, a page of them, who holds which lock.
-//!
-//! Not here: finding circles among those who wait, which needs all partitions (`waits`).
+//! Entity queries: the next batch, one entity, a page of entities, and lock holders.
 
 use bytes::Bytes;
 

@@ -1,8 +1,8 @@
-//! Circles among critical sections that wait for each other's locks.
+//! Detects deadlocks between critical sections.
 //!
-//! There should be none: locks are taken in one order, and a section that holds locks may not ask for
-//! more. A circle needs a lock that was taken under other rules, such as before a restore, so it is
-//! looked for and reported, never resolved. Not here: reading the locks (`view::locks`).
+//! None should occur: locks are acquired in a global order, and a section that holds locks cannot
+//! request more. A cycle needs a lock acquired under other rules, for example before a restore, so
+//! cycles are reported but never broken automatically.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,4 @@
-//! Commands about the feed: what is kept and for whom, what has been delivered, what is to be
-//! delivered again.
-//!
-//! Not here: appending events (`state`).
+//! Applies feed commands: retention, subscriptions, delivery progress and redelivery.
 
 use bytes::Bytes;
 

@@ -1,6 +1,4 @@
-//! What must always hold of a feed.
-//!
-//! Not here: when it is asked (`partition::invariants`): with all rows in memory.
+//! Feed invariants. `partition::invariants` checks them with all rows in memory.
 
 use crate::partition::feed::rows::{self, CURSOR, CursorRow, EVENT};
 use crate::partition::state::keys;

@@ -1,7 +1,7 @@
-//! Events of the hub's lease are taken into the feed of its first partition.
+//! Appends lease events (`catalog::news_of_lease`) to the feed of the hub's first partition.
 //!
-//! Not here: which these are (`catalog::news_of_lease`). Whoever tells says up to where he knows the feed to
-//! be: what two say, or one says twice, is there once.
+//! The command carries the cursor that its proposer read, so concurrent or repeated proposals
+//! append each event once.
 
 use crate::mutants;
 use crate::partition::effect::Reply;

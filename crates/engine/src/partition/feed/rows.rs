@@ -1,7 +1,4 @@
-//! The rows of a feed, and their keys.
-//!
-//! Not here: when they change (`state`, `apply`). Events are found by number, cursors by name,
-//! letters by name and number.
+//! Feed rows. Events are keyed by number, cursors by subscription name, and dead letters by both.
 
 use crate::partition::command::Moment;
 use crate::partition::feed::Lifecycle;

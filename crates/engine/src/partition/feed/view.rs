@@ -1,6 +1,4 @@
-//! Questions about a feed.
-//!
-//! Not here: any change. As in `partition::view`, an answer may hold what is not committed yet.
+//! Feed queries. As in `partition::view`, a result may include uncommitted state.
 
 use bytes::Bytes;
 

@@ -1,8 +1,7 @@
-//! Commands about schedules.
+//! Applies schedule commands.
 //!
-//! Not here: which ticks there are, and the start of a run where its instance lives
-//! (`apply::entities::start_detached`). What holds: a tick is fired at most once, never before its time,
-//! and never after a later one.
+//! A tick fires at most once, never early, and never after a later tick.
+//! `apply::entities::start_detached` starts the run in its instance's partition.
 
 use prost::Message as _;
 

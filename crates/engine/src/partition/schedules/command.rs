@@ -1,6 +1,4 @@
-//! What is asked of schedules.
-//!
-//! Not here: doing it (`apply`). Part of the log's format: field numbers are never used again.
+//! Schedule commands. Part of the log format: field numbers are never reused.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! What must always hold of schedules.
-//!
-//! Not here: when it is asked (`partition::invariants`): with all rows in memory.
+//! Schedule invariants. `partition::invariants` checks them with all rows in memory.
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,9 @@
-//! Recurring starts: schedules with a cron expression or an interval.
+//! Recurring starts, by cron expression or interval.
 //!
-//! A schedule is a row and, while it has a next tick, a row by due time. The leader computes ticks
-//! outside, where calendars and time zones are, and proposes [`command::FireSchedule`]; `apply` only
-//! checks that the tick is the one that is due, not before its time and never again. A run is started
-//! by a message through the outbox, so that it begins exactly once wherever its instance lives.
-//! Not here: cron and zones (`server::schedules`).
+//! A schedule has one row, plus a due-time index row while it has a next tick. The leader evaluates
+//! calendars and time zones in `server::schedules` and proposes [`command::FireSchedule`]. `apply`
+//! only checks that the tick is the expected one, is due and has not fired. An outbox message
+//! starts the run, exactly once, in its instance's partition.
 
 pub(crate) mod apply;
 pub mod command;

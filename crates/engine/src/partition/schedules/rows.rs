@@ -1,6 +1,4 @@
-//! The rows of schedules, and their keys: one by name, one by due time.
-//!
-//! Not here: when they change (`apply`).
+//! Schedule rows, keyed by name and indexed by due time.
 
 use crate::partition::command::Moment;
 use crate::partition::schedules::command::Spec;

@@ -1,7 +1,6 @@
-//! Scheduled activities without an outcome yet: a row each, gone once the outcome is recorded.
+//! Pending activities: one row each, deleted when the result is recorded.
 //!
-//! Not here: who runs them (`server::dispatch`). An action's id is only an attribute: retries use
-//! it again, so a task is named by the entry that scheduled it.
+//! A task is identified by the entry that scheduled it, because retries reuse action ids.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,8 @@
-//! An instance's sub-orchestrations, as their parent sees them: a row each.
+//! A parent's record of its sub-orchestrations, one row each. A child may be in another partition.
 //!
-//! Those of the present execution are found by it. When it goes on as new, they go to the earlier ones,
-//! which are found by the instance's family. A row stays for as long as there is a child that a recursive
-//! termination or purge must find; who removes a child by itself tells its parent.
-//!
-//! Not here: the child instance, which may live in another partition.
+//! Children of the current execution are keyed by execution. Continue-as-new moves them under the
+//! instance's family. A row remains while a recursive termination or purge must find the child;
+//! removing a child individually notifies its parent.
 
 use crate::id::LogId;
 use crate::partition::command::Parent;

@@ -1,7 +1,7 @@
-//! Which messages of which partition have arrived: one cursor a sender, and the parked rest.
+//! Message deduplication: one cursor per sending partition, and parked messages.
 //!
-//! Not here: what the messages do (`apply::receive_messages`). A message of another lineage than
-//! the cursor's is parked as an orphan, neither received nor lost, until somebody decides.
+//! A message whose lineage differs from the cursor's is parked as an orphan, neither applied nor
+//! dropped, until it is resolved.
 
 use crate::id::PartitionId;
 use crate::mutants;

@@ -1,6 +1,4 @@
-//! Ended instances by the time they ended: an index.
-//!
-//! Not here: anything about them. Invariant: a row for each ended instance and for no other.
+//! Index of finished instances by end time: exactly one row per finished instance.
 
 use crate::id::InstanceId;
 use crate::partition::state::instances::Instance;

@@ -1,8 +1,8 @@
-//! An execution's committed events, in chunks that are only ever appended to.
+//! An execution's committed events, in append-only chunks.
 //!
-//! Not here: which events (`apply`). A chunk is `HistoryEvent`s, each as field 3 of
-//! `OrchestratorRequest` (`pastEvents`), so it goes into a work item as it is. Events for people
-//! only are field 15, which that message does not have; the head says whether there are any.
+//! A chunk encodes each `HistoryEvent` as field 3 of `OrchestratorRequest` (`pastEvents`), so it is
+//! copied into a work item unchanged. Display-only events use field 15, which that message lacks;
+//! the head records whether there are any.
 
 use std::collections::BTreeSet;
 

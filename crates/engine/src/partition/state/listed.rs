@@ -1,8 +1,7 @@
-//! Instances that lists look for and that are few among many: those that have not ended, and those
-//! that ended badly. A row each, by kind and id.
+//! Index of unfinished and unsuccessful instances, by kind and id.
 //!
-//! Not here: those that completed. They are most of all instances, so a list that wants them finds
-//! them by going through all; and an instance that runs well costs one row that comes and goes.
+//! Completed instances are not indexed: they are the majority, so a full scan finds them quickly. A
+//! successful instance costs one temporary row.
 
 use crate::id::InstanceId;
 use crate::partition::state::instances::Instance;

@@ -1,7 +1,7 @@
-//! The rooms of a partition: rows of one kind each, changed only by their own verbs.
+//! The tables of a partition: one kind of row each, changed only through its module's methods.
 //!
-//! Not here: what a command does with them (`apply`). [`State`] is what one entry works on: the
-//! rows it may read, its position and time, and the effects it has so far.
+//! [`State`] is the context of one entry: the readable rows, its position and time, and its effects
+//! so far.
 
 pub(crate) mod activities;
 pub(crate) mod children;

@@ -1,6 +1,6 @@
-//! Messages to other partitions and to this one, kept until the receiver has acknowledged them.
+//! Messages to other partitions and to this one, retained until acknowledged.
 //!
-//! Not here: sending (`server::partition`) and recognising duplicates on arrival (`dedup`).
+//! `server::partition` sends them, and `dedup` drops duplicates on arrival.
 
 use bytes::Bytes;
 use prost::Message as _;

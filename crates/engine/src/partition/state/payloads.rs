@@ -1,9 +1,8 @@
-//! Large texts, once each, with how many references to them the other rows hold.
+//! Deduplicated, reference-counted large payloads.
 //!
-//! Nobody counts by hand: when an entry closes, the references in the old and in the new bytes of each
-//! changed row are compared. So no verb of any room can forget one, and a count is what the rows say.
-//! A text that nothing names is *idle*: it goes when its time is over, some rows an entry.
-//! Not here: what a reference looks like (`crate::payload`).
+//! Counting is automatic: at the end of an entry, the references in the old and new bytes of each
+//! changed row are compared, so no handler can miss one. An unreferenced payload is *idle*. When it
+//! expires it is deleted, a few rows per entry. `crate::payload` defines references.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

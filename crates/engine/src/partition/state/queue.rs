@@ -1,7 +1,6 @@
-//! A queue of items in chunks: grows at both ends, and a change touches one chunk however long it is.
+//! A chunked double-ended queue in which a change touches one chunk, whatever the length.
 //!
-//! Not here: whose queue it is and what an item means (`inbox`, `entities`). Items are bytes in
-//! here: a chunk grows without being decoded.
+//! Items are opaque bytes, so a chunk grows without being decoded.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};

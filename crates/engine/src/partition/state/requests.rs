@@ -1,8 +1,8 @@
-//! What clients were answered, so that a call sent again is answered alike and done once.
+//! Deduplicates client requests: a retry gets the stored reply and is not executed again.
 //!
-//! Not here: giving calls their ids (`server::peers::request_ids`), and starts, which are known by the
-//! instance that they made. Answers are kept for [`limits::REQUEST_WINDOW_SECONDS`], those to a gateway's
-//! numbers for [`limits::CALL_WINDOW_SECONDS`]; later requests clear older ones away, a few at a time.
+//! Replies are retained for [`limits::REQUEST_WINDOW_SECONDS`], or [`limits::CALL_WINDOW_SECONDS`]
+//! for gateway-assigned ids. Each later request deletes a few expired ones. Starts need no row,
+//! because the created instance identifies them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Where an instance is in its life. Transitions happen only in the `become_*` verbs of this file.
+//! Instance status. Only the `become_*` methods in this file change it.
 //!
 //! ```text
 //! (none)      --(start)-------------------> Pending
@@ -12,8 +12,7 @@
 //! Failed      --(rewind)------------------> Running
 //! ```
 //!
-//! Not here: what else a transition entails (`apply`). Continue-as-new is no transition: the
-//! instance stays Running in another execution.
+//! Continue-as-new is not a transition: the instance stays Running in a new execution.
 
 use crate::partition::command::Moment;
 use crate::time::Timestamp;

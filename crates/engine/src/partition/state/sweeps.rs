@@ -1,7 +1,6 @@
-//! What is still to be removed or told after an execution or an instance ended, a row each.
+//! Pending cleanup and notifications for ended executions and instances, one row each.
 //!
-//! Not here: doing it, a page at a time (`apply::sweep`). The row stays until nothing is left, so
-//! a stop in the middle loses nothing.
+//! The row remains until `apply::sweep` has finished, so an interrupted sweep resumes.
 
 use crate::partition::command::{Command, Sweep};
 use crate::partition::effect::Effect;

@@ -1,6 +1,6 @@
-//! Terminations no worker has confirmed yet: a row each, to find them after a leader change.
+//! Terminations awaiting a worker's confirmation, one row each, so that a new leader finds them.
 //!
-//! Not here: the patience (`server::partition`) and the end itself (`apply::terminate`).
+//! `server::partition` enforces the timeout.
 
 use crate::partition::effect::Effect;
 use crate::partition::state::instances::Instance;

@@ -1,7 +1,7 @@
-//! Armed timers, by due time and by execution; a scheduled start is one too.
+//! Pending timers, including scheduled starts.
 //!
-//! Not here: waiting for the time (`server::partition`), which needs only the next due time. Each
-//! timer is two rows: one to find what is due, one to find what an ended execution leaves behind.
+//! Each has two rows: one keyed by due time, for firing, and one by execution, for cleanup.
+//! `server::partition` waits for the earliest due time.
 
 use crate::id::LogId;
 use crate::partition::command::Moment;

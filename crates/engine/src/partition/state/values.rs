@@ -1,6 +1,6 @@
-//! An instance's texts, each in a row of its own, so that the instance's row stays small.
+//! An instance's payloads, each in its own row to keep the instance row small.
 //!
-//! Not here: inputs of activities (`activities`) and of events (`inbox`, `history`).
+//! Activity inputs are in `activities`, and event data in `inbox` and `history`.
 
 use crate::event::FailureDetails;
 use crate::partition::state::instances::{Instance, InstanceRow};

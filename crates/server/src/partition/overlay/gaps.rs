@@ -1,8 +1,8 @@
-//! Runs of keys whose rows are all deleted, so that a scan need not pass them twice.
+//! Caches key ranges whose rows are all deleted, so that scans can skip them.
 //!
-//! Timers, request ids and what is swept are taken from the front of their room, and stay in the tables until the next
-//! checkpoint. Without this each look at that front would go through all that were taken since the last one.
-//! It is only a cache: to forget a gap is always right. Not here: finding them (`loading`).
+//! Timers, request ids and swept rows are deleted from the front of their table, but stay on disk
+//! until the next checkpoint. Without this cache, each scan would revisit them all. Dropping a gap
+//! is always safe. `loading` discovers gaps.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,8 @@
-//! Row changes that are applied but not yet in the tables.
+//! Row changes that are applied but not yet checkpointed.
 //!
-//! Truth is the tables plus this. The working set above it is only a cache of rows, so any row of the
-//! working set may be dropped at any time. Each row is here once, as it was written last; what an entry
-//! that is not committed has replaced is kept beside that entry, in case it never happened. Not here:
-//! which changes are committed (the core says so) and writing them (the store thread does).
+//! The tables plus this overlay are authoritative. The working set is only a cache and may evict
+//! any row at any time. The overlay holds the latest version of each row, and undo data for each
+//! uncommitted entry.
 
 mod gaps;
 

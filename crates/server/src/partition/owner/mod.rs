@@ -1,8 +1,8 @@
-//! Who owns the partition: what its own log says, which follows what the catalog grants.
+//! Tracks the partition's owner, which its own log records following the catalog's grants.
 //!
-//! A new leader raises its log to what its node has heard, and never lower than the log says, before it
-//! hands out anything; a higher lease that comes later is raised at once. Replies that are held stay held.
-//! Not here: granting leases (`engine::catalog`), and whose workers are offered what (`dispatch`).
+//! Before dispatching work, a new leader raises the log to the latest lease that its node knows,
+//! never lowering it. A higher lease that arrives later is recorded immediately. Pending replies
+//! stay pending.
 
 use engine::partition::command::Command;
 use engine::partition::effect::{Effect, Effects, Reply};

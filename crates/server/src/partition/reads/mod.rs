@@ -1,9 +1,9 @@
-//! When a question may be answered: once all it saw is committed, and once a majority has said,
-//! after the question came, that this replica still leads. One that does not lead answers at once who wants
-//! what is here: committed rows, with their age (`replica::freshness`).
+//! Decides when a query result may be released.
 //!
-//! Not here: the answers (`answers`). A leader that was cut off believes for a while that it leads;
-//! what it knows is committed, and yet others may have gone on without it. A lone voter asks nobody.
+//! Everything it read must be committed, and a quorum must have confirmed this leader after the
+//! query arrived, because an isolated leader may already have been replaced. A sole voter needs no
+//! confirmation. A follower answers stale reads immediately, with committed rows and their age
+//! (`replica::freshness`).
 
 pub(super) mod moves;
 pub(super) mod queries;

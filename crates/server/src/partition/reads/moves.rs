@@ -1,6 +1,4 @@
-//! Which schedules of a partition have changed since its ticker last asked.
-//!
-//! Not here: what follows from it (`schedules::ticker`).
+//! Tracks which schedules have changed since `schedules::ticker` last polled the partition.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,6 +1,4 @@
-//! What a partition is asked that changes nothing, and what it answers.
-//!
-//! Not here: how it finds the answer (`answers`), and when it may give it (`reads`).
+//! Read-only partition queries and their results. `answers` evaluates them.
 
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
-//! A replica goes no faster than its tables.
+//! Throttles a replica to the speed of its checkpoints.
 //!
-//! The log is written in a row and tables all over, so a disk may take entries faster than checkpoints; the difference
-//! would grow in memory, and in what a restart reads again. A replica that is too far ahead lets commands and its
-//! leader's entries wait, in order. To everybody else they are late or lost, which is always allowed.
-//! Reads, votes and heartbeats pass. Not here: when a checkpoint begins (`storing`).
+//! Log writes are sequential and table writes random, so a disk may accept entries faster than
+//! checkpoints. The backlog would inflate memory use and restart time. A replica that is too far
+//! ahead therefore queues commands and its leader's entries, in order. Other nodes see delay or
+//! loss, which they always tolerate. Reads, votes and heartbeats are not throttled.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Committed entries take effect a portion in each round.
+//! Processes committed entries in bounded portions per round.
 //!
-//! One message can commit what took its leader seconds. A follower that applied all of it in one step, or a leader that
-//! released all its effects, would keep every other partition of its runner silent for as long. To the rest of the core
-//! an entry that waits here is not committed yet. Not here: that no more are taken meanwhile (`backpressure`).
+//! One message can commit seconds of work. Applying it, or releasing its effects, in one step would
+//! stall the runner's other partitions for as long. The rest of the core treats entries queued here
+//! as uncommitted.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
-//! Replicas that have applied the same entries have the same rows: here that is looked at.
+//! Checks that replicas at the same log index have the same rows.
 //!
-//! Every so many entries each replica says the digest that `apply` keeps of all rows, and one that differs
-//! from a majority halts. Not here: who hears whom, and who is wrong (`replication`).
+//! At regular indexes each replica reports the state digest that `apply` maintains. A replica that
+//! differs from a quorum halts. `replication` exchanges and compares the digests.
 
 use engine::id::LogId;
 use replication::{Input, Sum};

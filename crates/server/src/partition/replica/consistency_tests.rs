@@ -1,5 +1,5 @@
-//! Three replicas in one thread: one comes to hold other rows than the others, nobody uses them, or one is to hand
-//! over to another that does not answer.
+//! Tests three replicas on one thread: state mismatch, idle mode, and leadership transfer to an
+//! unresponsive replica.
 
 use std::collections::VecDeque;
 use std::path::Path;

@@ -1,9 +1,10 @@
-//! How old the rows of a replica can be that nobody leads it by.
+//! Bounds the staleness of a follower's rows.
 //!
-//! Now and then a replica asks its leader how far the log is committed, and notes when it asked. A leader
-//! answers only while a majority follows it, which its next heartbeat shows. So once this replica has come so far, nothing is missing that was
-//! committed when it asked: by its own clock, whatever the leader's says and however long the answer took.
-//! One that was cut off, or whose leader was deposed, gets no answer, and its rows grow older.
+//! A follower periodically requests the commit index and records the request time. The leader
+//! replies only after a heartbeat confirms its quorum. Once the follower has applied that index, it
+//! has everything committed before the request. The bound uses only the follower's clock and is
+//! independent of the reply's delay. If the follower is isolated or its leader deposed, no reply
+//! arrives and the age grows.
 
 use std::time::Duration;
 

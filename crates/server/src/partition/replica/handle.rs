@@ -1,7 +1,4 @@
-//! A replica's seat in its group: which one it is, on which nodes the others are, and what is said to
-//! them.
-//!
-//! Not here: what a message means (`replication`), and writing the file of rows (`node::snapshots`).
+//! A replica's handle on its Raft group: its id, the other members' nodes, and messaging to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,16 +1,16 @@
-//! From the members that a group has to those it should have, a step at a time.
+//! Converges a Raft group's membership on the catalog's, one change at a time.
 //!
-//! The catalog says who should take part; whoever leads proposes what is missing. No step is
-//! remembered, so a new leader goes on where the last one stopped. Not here: what makes
-//! a change safe (`replication`, "members"), and who should take part (`engine::catalog`).
+//! The leader derives each step from the current membership, so a new leader continues where the
+//! last stopped. `replication` enforces the safety of each change.
 //!
-//! ```text
-//! add what is missing as learners, one by one --> make them voters, all in one step (one for another: that is all)
-//!   --> hand over, if the leader itself should go --> remove who should go
-//! ```
+//! 1. Add missing members as learners, one by one.
+//! 2. Promote them all in one step. A one-for-one replacement ends here.
+//! 3. Transfer leadership if the leader is to be removed.
+//! 4. Remove surplus members.
 //!
-//! A node has one replica of a partition, so a member may be in the way of another: where a replica was on its way to
-//! a node that was lost, and comes back. It goes before that one votes, and after all others do.
+//! A node hosts at most one replica of a partition, so an old member can block a new one, for
+//! example when a replica was moving to a lost node and moves back. The old member is removed after
+//! all others are promoted, and before the one that it blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
-//! A replica among others: who takes part, what replicas say to each other, whether they hold the same, how
-//! old they can be, and when one acts as their leader.
+//! A replica's role in its group: membership, messaging, consistency checks, staleness and
+//! leadership.
 //!
-//! Not here: the consensus itself (`replication`), and sessions between nodes (`peers`).
+//! Raft itself is in `replication`.
 
 pub mod backpressure;
 pub(super) mod committing;

@@ -1,9 +1,9 @@
-//! Reads of what this node has, whoever leads and whether anybody does: each with its age.
+//! Bounded-staleness reads from local replicas, which need no leader and report their age
+//! (`freshness`).
 //!
-//! Somebody *looks* here instead of asking the leader. It is a matter of the whole request, not of one
-//! question, and many questions may follow from one request: so it goes around what is done
-//! ([`StaleReads::around`]) and every question of a hub finds it. What is about all partitions passes over those that
-//! are not here, and names them ([`StaleReads::lacks`]). Not here: how old rows are (`freshness`).
+//! The mode applies to a whole request, which may issue many queries, so it is set for a scope
+//! ([`StaleReads::around`]). Queries over all partitions skip those that are not available locally,
+//! and list them ([`StaleReads::lacks`]).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! Which epochs the committed commands were of: what is still known of a log that has been let go.
+//! The epochs of committed commands, retained after log compaction to detect forks.
 //!
-//! Consensus trusts that a leader's rows have all that a follower has committed. After most nodes were put back to older
-//! copies they do not, and the follower's may be the last. So a replica is compared with its leader's timeline before a
-//! copy replaces it, and before it is removed. Not here: forks that entries show (`replication`).
+//! Raft assumes that the leader has everything a follower has committed. That fails if most nodes
+//! were restored from older copies, and the follower may then hold the only current data. A
+//! replica's timeline is therefore compared with the leader's before a snapshot replaces it or it
+//! is removed. `replication` detects forks that are still visible in the log.
 
 use bytes::Bytes;
 use engine::id::LogId;

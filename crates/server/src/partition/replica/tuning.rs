@@ -1,6 +1,7 @@
-//! What a partition's core may be tuned with, and what it is where nobody says.
+//! Tuning parameters of a partition core, and their defaults.
 //!
-//! Not here: which settings these come from (`node::opening`), and limits that replicas must share (`engine::limits`).
+//! `node::opening` fills them from the settings. Limits that all replicas must share are in
+//! `engine::limits`.
 
 use std::time::Duration;
 

@@ -1,9 +1,8 @@
-//! Where a runner's mail arrives, and who deals with it.
+//! A runner's mailbox, which runs small batches inline on the sender's thread.
 //!
-//! A runner has a thread. Waking it, and being woken by it again, takes longer than most commands do. So a
-//! task that brings a little mail and finds the runner idle does the runner's work itself: whoever has the
-//! runner takes the mail, all of it and in order, whichever thread that is. Much mail, and all that is due
-//! by the clock, is left to the thread. Not here: what is done with the mail (`runner`).
+//! A round trip to the runner thread takes longer than most commands. A task that sends a few
+//! messages to an idle runner therefore runs it directly. The thread that holds the runner drains
+//! the whole mailbox in order. Large batches and timers are left to the runner thread.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};

@@ -1,6 +1,4 @@
-//! One partition of a runner: its core, what is outside of it, and who waits for it.
-//!
-//! Not here: when it is fed (`runner`) and what it decides (`core`).
+//! A replica hosted by a runner: its core, effect executor and waiting callers.
 
 use std::collections::BTreeMap;
 

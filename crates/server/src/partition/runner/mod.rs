@@ -1,8 +1,8 @@
-//! Feeds partitions: takes what waits (`slices`), lets each touched partition step and settle, performs its
-//! effects, and gives the records of all of them to the log together.
+//! Drives partitions: takes pending messages (`slices`), steps and settles each affected core,
+//! executes the effects, and submits all records to the WAL in one batch.
 //!
-//! Nothing is decided here. A runner holds several partitions, in slots; they share nothing but whoever
-//! does its work: one thread at a time (`handle`). Not here: one partition and who waits for it (`hosted_replica`).
+//! A runner makes no decisions. Its partitions occupy slots and share only the executing thread
+//! (`handle`).
 
 pub mod handle;
 mod hosted_replica;

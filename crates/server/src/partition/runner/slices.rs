@@ -1,9 +1,9 @@
-//! A round of a runner is short, however much mail there is, and who asks little does not wait for who asks much.
+//! Keeps runner rounds short, and stops heavy callers from starving light ones.
 //!
-//! A list or a fan-out is asked for in microseconds and takes milliseconds; a few thousand in a row would keep heartbeats
-//! waiting until others elect. So mail is dealt with as it comes for one slice of time. The rest waits here, and each
-//! flow gets as much time as any other (start-time fair queueing: Goyal, Vin and Cheng, 1996).
-//! Not here: which mail is of which flow (`Delivery::flow`), and how much one call may ask (`peers::bulk`).
+//! A list or fan-out takes microseconds to request and milliseconds to run, so a few thousand would
+//! delay heartbeats enough to cause an election. Messages are processed in arrival order for one
+//! time slice. The rest is queued here, and each flow (`Delivery::flow`) gets equal time
+//! (start-time fair queueing: Goyal, Vin and Cheng, 1996).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,6 +1,7 @@
-//! Commands that wait for a checkpoint are all answered, whatever becomes of it.
+//! Tests that every command waiting for a checkpoint gets a reply, whatever the checkpoint's
+//! outcome.
 //!
-//! Not here: followers, and faults meanwhile (`sim`).
+//! `sim` covers followers and concurrent faults.
 
 use super::*;
 use crate::partition::core::Storing;

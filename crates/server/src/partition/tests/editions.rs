@@ -1,4 +1,4 @@
-//! Entries that only later versions know are written once every node knows them.
+//! Tests that entries of a later cluster version are written only once every node supports them.
 
 use engine::event::{
     EntityLockRequested, EntityMessage, EntityOperationSignaled, EventKind, HistoryEvent, SendEntityMessage,

@@ -1,6 +1,4 @@
-//! A replica that halts, or cannot read its rows for another, leaves nobody waiting.
-//!
-//! Not here: why it halts (`storage`), and who leads then (`consistency_tests`).
+//! Tests that a replica that halts, or cannot read a snapshot, leaves no caller waiting.
 
 use super::*;
 use crate::node::cluster::snapshots::SnapshotTransfers;

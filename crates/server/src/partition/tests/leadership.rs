@@ -1,4 +1,4 @@
-//! What a replica takes along into a new office, and what it does not.
+//! Tests which state carries over when a replica becomes active leader again.
 
 use engine::catalog::{self, DeleteHub};
 use engine::partition::command::RaiseEpoch;

@@ -1,4 +1,5 @@
-//! One partition on a simulated disk, with a log thread and a store thread that are just loops.
+//! Test harness: one partition on a simulated disk, with loops in place of the WAL and checkpoint
+//! threads.
 
 mod backpressure;
 mod editions;

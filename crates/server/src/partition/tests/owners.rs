@@ -1,4 +1,4 @@
-//! A partition whose hub gets another owner, while it leads and while it does not.
+//! Tests a change of hub owner on a leader and on a follower.
 
 use engine::partition::command::RaiseEpoch;
 use engine::partition::effect::Refusal;

@@ -1,7 +1,7 @@
-//! Messages between partitions go in pages that the other one can take into its log, and again where it does not.
-//! And the leader's other chores that wait for a time: timers, and terminations that nobody confirms.
+//! Tests that messages between partitions are paged to fit the receiver's log and retried, and
+//! tests timers and unconfirmed terminations.
 //!
-//! Not here: that each arrives once, whatever gets lost (`sim`).
+//! `sim` covers exactly-once delivery under message loss.
 
 use engine::event::{OrchestrationInstance, SendEvent};
 use engine::partition::command::{AcknowledgeMessages, ForceTerminate, Rewind};

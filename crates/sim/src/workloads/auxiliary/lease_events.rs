@@ -1,8 +1,7 @@
-//! The feed of the hub's first partition is told what became of the lease, by several at once, as by leaders that do
-//! not know of each other. MovesAreToldOnce: each step of a move is there once at most, and in the order of epochs.
+//! Publishes lease events to the feed of the hub's first partition concurrently, as competing
+//! leaders would.
 //!
-//! Not here: which news there are (`engine::catalog::news_of_lease`), and their way out of the feed
-//! (`cluster::webhooks`).
+//! MovesAreToldOnce: each step of a move appears at most once, in epoch order.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
-//! A watcher counts its reports of the cluster's health. ReportsNeverGoBack: once the catalog has taken one, it shows
-//! none with a lower number.
+//! A watchdog sends numbered health reports that outlive the run.
 //!
-//! Not here: what reports come to (`engine::catalog::health`), and their end: these hold for longer than a run.
+//! ReportsNeverGoBack: after accepting a report, the catalog never shows a lower number.
 
 use engine::catalog;
 use engine::catalog::health::{About, Kind, Report, TTL_MAX};

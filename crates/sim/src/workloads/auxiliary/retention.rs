@@ -1,9 +1,9 @@
-//! A few ids are used again and again, and purged a second after each end: by somebody who looks at a clock that
-//! jumps, or at none, while they are rewound or begun anew. Of all other instances it is asked with an age that they
-//! never have, and their clients must not notice.
+//! Reuses a few instance ids and purges each one second after it ends, racing with rewinds and
+//! restarts. The purger uses a jumping clock or none. Other instances get purge requests with an
+//! age that they never reach, which must have no effect.
 //!
-//! OnlyTheOldGo: by the feed and the log's clock, each purge comes at least that second after an end, with no
-//! beginning in between. Not here: which sub-orchestrations stay for their parent's sake (`server::retention`).
+//! OnlyTheOldGo: in the feed, each purge follows an end by at least that second of log time, with
+//! no start in between.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Programs contend for a singleton, and some let it go. SingletonsHaveOneHolder: a number is one holder's, and a
-//! higher one begins when the time of the lower is over, by the log's clock, unless that was let go.
+//! Programs contend for a singleton, and some release it.
 //!
-//! Not here: whether a program knows in time that it has lost the right; the number fences it.
+//! SingletonsHaveOneHolder: each fencing token has one holder, and a higher one is issued only
+//! after the lower was released or expired in log time. A holder need not notice expiry in time,
+//! because the token fences it.
 
 use std::collections::BTreeMap;
 

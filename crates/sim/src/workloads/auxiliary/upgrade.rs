@@ -1,7 +1,8 @@
-//! Some node is of the oldest edition at first; now and then all know the next, and each process hears of that later.
-//! EntriesAreKnown: nothing is written to a log that a node of the cluster would not understand.
+//! Starts at the oldest cluster version and raises it step by step; each process learns of a raise
+//! after a delay.
 //!
-//! Not here: raising the edition in a catalog, and older programs: every node runs this one.
+//! EntriesAreKnown: no entry is written that some node would not understand. All nodes run the
+//! current code, and the catalog's part in the raise is not simulated.
 
 use engine::catalog::EDITION;
 use engine::id::PartitionId;

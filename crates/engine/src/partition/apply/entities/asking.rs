@@ -1,8 +1,7 @@
-//! Orchestrations signal, call, lock and unlock entities, and hear what came of it.
+//! The orchestration side of entity signals, calls, locks and unlocks.
 //!
-//! Not here: what the entities do (`entities`). An execution has at most one critical section, and
-//! whatever ends the execution ends the section: that is the engine's to do, because nobody else is
-//! sure to be there.
+//! An execution has at most one critical section. The engine releases it whenever the execution
+//! ends, because no worker is guaranteed to be available.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! A worker answers an entity's batch: what came of each operation, the new state, what it asks for.
+//! Applies the result of an entity batch: operation results, new state and actions.
 //!
-//! Not here: running operations. The answer counts only if epoch, life and turn are exact; then one
-//! entry takes the operations out, sets the state, answers the callers and sends what was asked for,
-//! or nothing of it. What the answer leaves out is handed out again, in its old order.
+//! Epoch, incarnation and turn must match exactly. One entry atomically dequeues the operations,
+//! sets the state, replies to callers and sends the requested messages. Operations missing from the
+//! result are dispatched again in their original order.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Lock requests on their way through the entities, and the three ways a lock is given back.
+//! Forwards lock requests along a chain of entities, and releases locks.
 //!
 //! ```text
 //! orchestration --LockEntities--> first --LockEntities--> … --> last --LocksGranted--> orchestration
@@ -6,9 +6,9 @@
 //!               --UnlockEntity--> each, once all are held
 //! ```
 //!
-//! Between two entities both pass the orchestration's partition, and so stay behind what that has sent before.
-//! A cancellation takes the request's own way and so never overtakes it: it finds each entity either
-//! locked by the request, or with the request waiting.
+//! Between two entities, requests and cancellations pass through the orchestration's partition, so
+//! they stay ordered behind its earlier messages. A cancellation follows the request's route and
+//! cannot overtake it: at each entity the request either holds the lock or is queued.
 
 use crate::id::{EntityId, InstanceId};
 use crate::partition::command::{CancelLocks, LockEntities, MessageBody, Section, UnlockEntity};

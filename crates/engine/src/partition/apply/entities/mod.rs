@@ -1,12 +1,12 @@
-//! What entities are asked and answer: each operation in its turn, each lock in its order.
+//! Applies entity operations and locks in order.
 //!
-//! - `requests`: clients
-//! - `batch`: workers' answers, and batches nobody can answer
-//! - `asking`: orchestrations that signal, call, lock and unlock
-//! - `locking`: lock requests on their way through the entities
+//! - `requests`: client requests
+//! - `batch`: batch results, and batches that no worker can run
+//! - `asking`: signals, calls, locks and unlocks from orchestrations
+//! - `locking`: lock acquisition across entities
 //!
-//! Not here: the rows (`state::entities`). Entities and orchestrations talk through the outbox only,
-//! also within one partition, so that both ends know one way of arriving once and in order.
+//! Entities and orchestrations communicate only through the outbox, even within a partition, so
+//! there is a single path for ordered, exactly-once delivery.
 
 pub(super) mod asking;
 pub(super) mod batch;

@@ -1,8 +1,10 @@
-//! Which failures of a history were retried, and which were a step's last while only others' retries were asked for.
+//! Distinguishes retried failures from a step's final failure in a turn that only retried other
+//! steps.
 //!
-//! A history does not say which failure a timer or a new attempt follows from. But an attempt asks for what the one before
-//! it did, and a retry takes one timer or none. Where that accounts for all that a turn asked for, its other failures
-//! were met in silence, and no number of a later action depends on them. Not here: whether they go (`unfail`).
+//! A history does not link a timer or a new attempt to its failure. However, a retry repeats the
+//! previous attempt's request and uses at most one timer. If retries explain all of a turn's
+//! actions, its other failures caused no action, and no later action id depends on them. `unfail`
+//! decides whether to remove them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,11 @@
-//! What of a failed execution's history stays when it is rewound.
+//! Selects the history that a rewind retains.
 //!
-//! Not here: whose history (`rewind`). Taken out is what would make a replay fail as before: the
-//! failures that the orchestration met last or met in silence, the steps that they belong to, and
-//! what was still open. A failure after which it asked for something was handled (by a retry, by
-//! making good) and stays: its replay must ask for the same again. Where it asked only in a later turn,
-//! it may have caught the failure at a join, or another branch went on: what it failed of tells which.
-//! So it is with a step's last failure in a turn that asked only for the retries of others (`retries`).
+//! It removes what would make the replay fail again: the final failures, failures that caused no
+//! action, their steps, and steps still open. A failure followed by an action was handled, by a
+//! retry or compensation, and stays, because replay must produce the same actions. If the action
+//! came only in a later turn, the orchestration either caught the failure at a join or advanced
+//! another branch; its own failure details show which. The same test applies to a step's final
+//! failure in a turn that only retried other steps (`retries`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

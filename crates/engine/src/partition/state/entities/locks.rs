@@ -1,13 +1,12 @@
-//! Who uses an entity alone, and who waits to.
+//! Entity lock holders and waiters.
 //!
 //! ```text
 //! (free) --(a lock request is first in the mailbox)--> locked --(unlocked, cancelled, released)--> (free)
 //! ```
 //!
-//! A request goes from entity to entity in the order of their ids, so whoever waits for an entity
-//! holds only earlier ones, and nobody waits in a circle. Not here: granting and cancelling across
-//! entities (`apply::entities`). A request that waits is two rows: its mail, which keeps its turn,
-//! and a row found by section, which says that it still counts. Cancelling removes the second only.
+//! A request visits entities in id order, so a waiter holds only lower ids and deadlock is
+//! impossible. A waiting request has two rows: a mailbox item that keeps its position, and a row
+//! keyed by critical section that marks it as live. Cancellation deletes only the second.
 
 use crate::id::{EntityId, InstanceId};
 use crate::limits;

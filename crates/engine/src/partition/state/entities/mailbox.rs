@@ -1,17 +1,17 @@
-//! What waits for an entity: operations and lock requests, in order of their arrival.
+//! An entity's pending operations and lock requests, in arrival order.
 //!
-//! Two queues, because the holder of the entity's lock goes ahead of all others: while it is locked
-//! only what is ahead is handed out. Not here: the chunks (`queue`), the batch (`view::entities`).
+//! There are two queues, because the lock holder has priority: while the entity is locked, only
+//! `ahead` is dispatched.
 //!
 //! ```text
-//! handed out next ◀── ahead ──┬── waiting ◀── operations and lock requests of everybody else
+//! dispatched next ◀── ahead ──┬── waiting ◀── all other operations and lock requests
 //!                             │
-//!            operations of the lock's holder
+//!            operations of the lock holder
 //! ```
 //!
-//! The beginning of the two together never changes while a batch is out: what is added goes behind
-//! it, and a cancelled lock request stays where it is until it is passed over. So an answer to the
-//! first n operations means the first n.
+//! The front of the combined queue never changes while a batch is in flight: new items go behind
+//! it, and a cancelled lock request stays until it is skipped. A result for n operations therefore
+//! always refers to the first n.
 
 use std::cell::Cell;
 

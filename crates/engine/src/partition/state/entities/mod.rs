@@ -1,11 +1,10 @@
-//! One small row an entity: which life this is, where its mailbox is, who holds its lock.
+//! One small row per entity: its incarnation, mailbox position and lock holder.
 //!
-//! - `mailbox`: what waits for it
-//! - `locks`: who may use it alone, and who waits to
-//! - `scheduled`: operations whose time has not come
+//! - `mailbox`: pending operations
+//! - `locks`: lock holder and waiters
+//! - `scheduled`: operations that are not yet due
 //!
-//! Not here: what an operation does, which only workers know. A row exists as long as the entity has
-//! a state, a lock or something waiting; what has none of them is no entity any more.
+//! An entity exists only while it has state, a lock or pending items.
 
 pub(crate) mod locks;
 pub(crate) mod mailbox;

@@ -1,7 +1,6 @@
-//! Operations that are sent with a time, until it comes: found by it, and nowhere else visible.
+//! Scheduled entity operations, keyed by due time and otherwise invisible until then.
 //!
-//! Not here: waiting for the time (`server::partition`), which needs only the first of them. The
-//! entity need not exist before.
+//! The entity need not exist yet. `server::partition` waits for the earliest due time.
 
 use crate::partition::command::{EntityOperation, Moment};
 use crate::partition::effect::Effect;
