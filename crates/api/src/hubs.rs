@@ -35,6 +35,12 @@ pub struct Hub {
     pub name: String,
     /// Whether the hub is active or deleted.
     pub state: HubState,
+    /// Why the hub is frozen: `manual`, `restored`, `restore-ID` or `superseded`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub freezes: Vec<String>,
+    /// URL of its backup location. Absent if backup is disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
     /// Number of partitions, fixed at creation.
     pub partitions: u32,
     /// Execution mode, fixed at creation.

@@ -14,6 +14,7 @@
 //! - Enums that occur only in responses decode new values as `Unknown`. The other enums are closed.
 
 mod access;
+mod backup;
 mod client;
 mod cluster;
 mod entities;
@@ -31,6 +32,7 @@ mod singletons;
 mod specification;
 
 pub use access::*;
+pub use backup::*;
 pub use client::{MaybeQueued, Operation, Request, percent_encode};
 pub use cluster::*;
 pub use entities::*;
@@ -53,6 +55,7 @@ pub const SCHEMA: u32 = 1;
 pub fn operations() -> Vec<Operation> {
     [
         access::operations(),
+        backup::operations(),
         cluster::operations(),
         entities::operations(),
         events::operations(),

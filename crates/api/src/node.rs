@@ -42,6 +42,9 @@ pub struct NodeStatus {
     pub guarded: Vec<String>,
     /// Conditions that need attention.
     pub warnings: Vec<Warning>,
+    /// Advice that does not affect health.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<Warning>,
     /// The impact of those conditions. Empty while everything works.
     pub degraded: Vec<Degraded>,
     /// All task hubs.

@@ -8,7 +8,8 @@ use utoipa::ToSchema;
 use crate::client::operations;
 use crate::json::{whole_number, wire_names};
 use crate::{
-    HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant, NodeCapacity,
+    BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
+    NodeCapacity,
 };
 
 operations! {
@@ -31,6 +32,10 @@ pub struct Specification {
     pub hubs: BTreeMap<String, HubSpec>,
     /// Nodes by name.
     pub nodes: BTreeMap<String, NodeSpec>,
+    /// Backup location of new task hubs, and of those that were never configured.
+    /// Changing it also requires the recovery-admin role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSpec>,
 }
 
 /// The desired state of a task hub. An existing hub keeps the values that are omitted.
@@ -63,6 +68,10 @@ pub struct HubSpec {
     pub placement: Option<HubPlacement>,
     /// Lease policy.
     pub lease: Option<LeaseSpec>,
+    /// Backup location.
+    /// Changing it also requires the recovery-admin role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSpec>,
 }
 
 /// The desired lease policy. Omitted fields are unchanged.
@@ -151,7 +160,8 @@ pub struct ChangePlan {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct PlannedChange {
     /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `set-replication`,
-    /// `drain-node`, `resume-node`, `set-capacity` or `set-charter` (cluster settings).
+    /// `drain-node`, `resume-node`, `set-capacity`, `enable-backup`, `disable-backup` or `set-charter`
+    /// (cluster settings).
     pub verb: String,
     /// Name of the task hub or node, or `cluster`.
     pub on: String,

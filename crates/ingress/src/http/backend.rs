@@ -23,6 +23,7 @@ use engine::partition::singletons::Singleton;
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
 use platform::Clock;
+use server::backup::BackupService;
 use server::node::Node;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
@@ -125,6 +126,8 @@ pub struct Page {
 pub trait Backend: Send + Sync + 'static {
     /// The running node. New operations use this instead of adding methods to this trait.
     fn node(&self) -> Result<&Arc<Node>, Problem>;
+    /// The backup service of that node.
+    fn backup(&self) -> Result<&Arc<BackupService>, Problem>;
 
     /// Whether queries work.
     fn is_ready(&self) -> bool;

@@ -66,6 +66,8 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         created_at: Some(time(view.created)),
         deleted_at: view.deleted.map(time),
         kept_until: view.kept_until().map(time),
+        freezes: Vec::new(),
+        backup: view.backup.is_enabled().then(|| view.backup.url.clone()),
         owner: None,
         workers: Vec::new(),
         instances,

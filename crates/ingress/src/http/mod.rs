@@ -6,6 +6,7 @@
 
 mod access;
 mod backend;
+mod backup;
 mod cluster;
 mod convert;
 mod cursor;

@@ -3,7 +3,7 @@
 //! Until the node has started, every call except liveness fails as not ready. During shutdown, waits end
 //! early so that no caller delays it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -22,6 +22,7 @@ use engine::partition::view::InstanceView;
 use platform::Clock;
 use server::admin::convert::{mode_of, survive_of};
 use server::admin::{locks, placement};
+use server::backup::BackupService;
 use server::config::Config;
 use server::node::cluster::leases::preflight::Preflight;
 use server::node::cluster::leases::status::LeaseStatus;
@@ -64,6 +65,7 @@ pub struct Addresses {
 #[derive(Debug)]
 pub struct NodeApi {
     pub(super) node: OnceLock<Arc<Node>>,
+    backup: OnceLock<Arc<BackupService>>,
     pub(super) config: Config,
     pub(super) platform: Platform,
     pub(super) metrics: Arc<Metrics>,
@@ -79,7 +81,17 @@ impl NodeApi {
         let started = platform.clock.wall();
         let draining = watch::channel(false).0;
         let (node, access) = (OnceLock::new(), Arc::default());
-        Self { node, config, platform, metrics, addresses, started, draining, access }
+        Self {
+            node,
+            backup: OnceLock::new(),
+            config,
+            platform,
+            metrics,
+            addresses,
+            started,
+            draining,
+            access,
+        }
     }
 
     /// The credentials that this node knows.
@@ -91,6 +103,12 @@ impl NodeApi {
     pub fn serve_node(&self, node: Arc<Node>) {
         let is_first = self.node.set(node).is_ok();
         assert!(is_first, "a server has one node");
+    }
+
+    /// Attaches the service that also runs the background tasks of backup.
+    pub fn serve_backup(&self, service: Arc<BackupService>) {
+        let is_first = self.backup.set(service).is_ok();
+        assert!(is_first, "a server has one backup service");
     }
 
     /// Begins shutdown: ends waits and rejects new requests.
@@ -183,7 +201,8 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
     let (mut stuck, mut stuck_entities, mut has_locks) = (0, 0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
-    for counts in futures_util::future::try_join_all(asked).await? {
+    let (all, freezes) = tokio::join!(biased; futures_util::future::try_join_all(asked), freezes(hub));
+    for counts in all? {
         stuck += counts.stuck;
         stuck_entities += counts.stuck_entities;
         has_locks |= counts.has_locks;
@@ -192,7 +211,14 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
         }
     }
     let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), locks::unchecked(has_locks));
-    Ok(api::Hub { stuck, stuck_entities, locks, ..convert::hub(view, Some(sums)) })
+    Ok(api::Hub { freezes, stuck, stuck_entities, locks, ..convert::hub(view, Some(sums)) })
+}
+
+/// The freeze reasons of the partitions that respond.
+async fn freezes(hub: &Hub) -> Vec<String> {
+    let asked = hub.partitions_shown().into_iter().map(|partition| hub.maintenance(partition));
+    let statuses = futures_util::future::join_all(asked).await.into_iter().flatten();
+    Vec::from_iter(statuses.flat_map(|status| status.state.freezes).collect::<BTreeSet<_>>())
 }
 
 impl Backend for NodeApi {
@@ -201,6 +227,11 @@ impl Backend for NodeApi {
             return Err(Problem::new(&codes::STOPPING, "the node is stopping"));
         }
         self.node.get().ok_or_else(|| Problem::new(&codes::NOT_READY, "the node is starting"))
+    }
+
+    fn backup(&self) -> Result<&Arc<BackupService>, Problem> {
+        self.node()?;
+        self.backup.get().ok_or_else(|| Problem::new(&codes::NOT_READY, "the node is starting"))
     }
 
     fn is_ready(&self) -> bool {

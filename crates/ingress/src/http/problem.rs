@@ -189,6 +189,21 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::OVERLOADED, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::DISK_FULL, StatusCode::INSUFFICIENT_STORAGE),
     (&codes::LOG_POISONED, StatusCode::SERVICE_UNAVAILABLE),
+    (&codes::HUB_FROZEN, StatusCode::SERVICE_UNAVAILABLE),
+    (&codes::BACKUP_STORE_UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
+    (&codes::BACKUP_URL_INVALID, StatusCode::UNPROCESSABLE_ENTITY),
+    (&codes::BACKUP_STORE_DENIED, StatusCode::CONFLICT),
+    (&codes::BACKUP_STORE_UNSUPPORTED, StatusCode::CONFLICT),
+    (&codes::BACKUP_DAMAGED, StatusCode::CONFLICT),
+    (&codes::BACKUP_NEWER, StatusCode::CONFLICT),
+    (&codes::BACKUP_FORKED, StatusCode::CONFLICT),
+    (&codes::BACKUP_DISABLED, StatusCode::CONFLICT),
+    (&codes::BACKUP_GAP, StatusCode::CONFLICT),
+    (&codes::RESTORE_REFUSED, StatusCode::CONFLICT),
+    (&codes::HUB_SUPERSEDED, StatusCode::CONFLICT),
+    (&codes::NO_RESTORE_POINT, StatusCode::NOT_FOUND),
+    (&codes::BACKUP_TASK_NOT_FOUND, StatusCode::NOT_FOUND),
+    (&codes::RESTORE_NOT_FOUND, StatusCode::NOT_FOUND),
 ];
 
 fn status(code: &Code) -> StatusCode {

@@ -14,11 +14,11 @@ use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
 
-use super::App;
 use super::extract::Json;
 use super::permits::Need;
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
+use super::{App, backup};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -42,13 +42,15 @@ async fn apply(
 ) -> Result<JsonBody<ChangePlan>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
-    let steps = planner::plan(&app, &layout, &new.specification).await?;
+    let mut steps = planner::plan(&app, &layout, &new.specification).await?;
+    steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
     let mut planned = planner::summarize(&layout, &new.specification, &steps);
     let name = planned.plan.clone();
     if let Some(given) = new.plan {
         // A different ID may name a plan that was already applied. The catalog confirms that or rejects it.
-        let (version, steps) =
+        let (version, mut steps) =
             if given == name { (layout.charter.version, steps) } else { (u64::MAX, Vec::new()) };
+        backup::probe_locations(&app, &mut steps).await?;
         let by = app.caller()?.name().to_owned();
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };

@@ -10,7 +10,7 @@ use server::admin::locks;
 use server::admin::warnings::{
     catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
     of_ownership, of_queue, of_work, one_domain, removed, silent, slow, stuck, stuck_entities, unknown_hubs,
-    warning,
+    warning, without_backup,
 };
 use server::health;
 use server::observe::{codes, rfc3339};
@@ -124,6 +124,7 @@ impl NodeApi {
             http: texts(&self.addresses.http),
             guarded: texts(&self.addresses.guarded),
             degraded: degraded(&warnings),
+            notices: Vec::from_iter(without_backup(&hubs)),
             warnings,
             hubs,
         }

@@ -100,6 +100,8 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(server::node::follow_late_changes(Arc::clone(&node), stopped));
         }
+        let backup = BackupService::new(Arc::clone(&node));
+        api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
         listeners.spawn(watchdog::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
         let calls = CallThreads::of(&node)?;
@@ -116,8 +118,7 @@ impl Server {
         listeners.spawn(schedules::run(Arc::clone(&node), stopped));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(retention::run(Arc::clone(&node), stopped));
-        listeners
-            .spawn(BackupService::new(Arc::clone(&node)).run(reached(phase.subscribe(), Phase::Stopped)));
+        listeners.spawn(backup.run(reached(phase.subscribe(), Phase::Stopped)));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(queued::run(Arc::clone(&node), stopped));
         let (told, stopped) = (Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped));

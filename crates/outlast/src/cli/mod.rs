@@ -16,8 +16,8 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
-    cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance, lease,
-    node, partition, schedule, serve, status,
+    backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
+    lease, node, partition, schedule, serve, status,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -122,7 +122,7 @@ pub(crate) enum Command {
     /// Show cluster health, and submit health reports
     #[command(subcommand)]
     Health(health::Health),
-    /// Create, configure and delete task hubs
+    /// Create, configure, restore and delete task hubs
     #[command(subcommand)]
     Hub(hub::Hub),
     /// Start, inspect and control orchestration instances
@@ -149,6 +149,9 @@ pub(crate) enum Command {
     /// Inspect partitions, and move their leaders and replicas
     #[command(subcommand)]
     Partition(partition::Partition),
+    /// Back up task hubs, and verify and compare their backups
+    #[command(subcommand)]
+    Backup(backup::Backup),
     /// Create and revoke credentials
     #[command(subcommand)]
     Credential(credential::Credential),

@@ -1,7 +1,7 @@
 //! `outlast cluster`: cluster creation, join tokens and certificates.
 //!
 //! These commands work on local files, and most can run while the node is up. A node joins with `outlast
-//! serve --join`. `plan`, `apply` and `break-lock` call a server.
+//! serve --join`. `plan`, `apply`, `restore` and `break-lock` call a server.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use crate::cli::{Global, duration};
 use crate::client::Client;
 use crate::commands::apply::Apply;
 use crate::commands::config::Directory;
+use crate::commands::restore::RestoreCluster;
 use crate::commands::{ask, doctor, plan};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, note};
@@ -44,6 +45,8 @@ pub(crate) enum Cluster {
     Plan,
     /// Compare the cluster with a specification file, and apply the resulting plan
     Apply(Apply),
+    /// Restore the task hubs and settings of a lost cluster into this new, empty one
+    Restore(RestoreCluster),
     /// Allow direct changes to the task hubs and nodes of a locked cluster, in an emergency
     BreakLock {
         /// Reason to record in the audit log
@@ -150,6 +153,7 @@ impl Cluster {
             Self::CreateCa(new) => new.run(global),
             Self::InstallCa(take) => take.run(global),
             Self::Plan => ask(plan::run(global)),
+            Self::Restore(restore) => ask(restore.run(global)),
             Self::Apply(apply) => ask(apply.run(global)),
             Self::BreakLock { reason } => ask(break_lock(reason, global)),
         }

@@ -11,6 +11,8 @@ use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::commands::instance::local::{Local, hint_age};
 use crate::commands::lease::party;
+use crate::commands::restore::RestoreHubs;
+use crate::commands::restore::freeze::{Freeze, Thaw};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -58,6 +60,12 @@ pub(crate) enum Hub {
         #[command(flatten)]
         placing: Placing,
     },
+    /// Restore task hubs from their backup to a point in time. They start frozen
+    Restore(RestoreHubs),
+    /// Stop all writes and work of a task hub. Reads and backup continue
+    Freeze(Freeze),
+    /// Resume a frozen task hub. After a cluster restore, confirming attests that the source cluster is dead
+    Thaw(Thaw),
     /// Delete a task hub. It can be undeleted until it is removed
     Delete {
         /// Task hub name
@@ -183,7 +191,7 @@ impl Domains {
 
 pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
     column("HUB", |hub, _| cell::plain(&hub.name)),
-    column("STATE", |hub, _| cell::plain(&hub.state)),
+    column("STATE", |hub, _| state(hub)),
     column("PARTITIONS", |hub, _| cell::plain(&hub.partitions)),
     column("MODE", |hub, _| cell::plain(&hub.mode)),
     wide("OWNER", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| party(&it.site, &it.app)))),
@@ -194,6 +202,7 @@ pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
     wide("SURVIVE", |hub, _| cell::plain(&hub.survive)),
     wide("REPLICAS", |hub, _| cell::plain(&hub.replicas)),
     wide("PLACEMENT", |hub, _| placement(hub)),
+    wide("BACKUP", |hub, _| cell::plain(&hub.backup)),
     column("PENDING", |hub, _| count(hub, api::Status::Pending)),
     column("RUNNING", |hub, _| count(hub, api::Status::Running)),
     column("SUSPENDED", |hub, _| count(hub, api::Status::Suspended)),
@@ -212,6 +221,15 @@ const PLACED: &[Column<api::Hub>] = &[
     column("REPLICAS", |hub, _| cell::plain(&hub.replicas)),
     column("PLACEMENT", |hub, _| placement(hub)),
 ];
+
+/// For example `active` or `frozen:restored`. It has no spaces, so that scripts can split the row.
+fn state(hub: &api::Hub) -> String {
+    if hub.freezes.is_empty() {
+        cell::plain(&hub.state)
+    } else {
+        cell::plain(&format!("frozen:{}", hub.freezes.join(",")))
+    }
+}
 
 fn count(hub: &api::Hub, status: api::Status) -> String {
     cell::plain(&hub.instances.as_ref().and_then(|counts| counts.get(&status)))
@@ -266,6 +284,9 @@ impl Hub {
                 let body = api::HubReplication { survive, replicas, replicas_min };
                 placing.send(|query| api::replicate_hub(&name, query, &body), global).await
             }
+            Self::Restore(restore) => restore.run(global).await,
+            Self::Freeze(freeze) => freeze.run(global).await,
+            Self::Thaw(thaw) => thaw.run(global).await,
             Self::Delete { name, consent } => {
                 consent.check(&format!("delete task hub {name:?} and stop its work"))?;
                 let deleted = client.send(api::delete_hub(&name, &api::DeleteHubQuery::default())).await?;

@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 mod apply;
+pub(crate) mod backup;
 mod batch;
 pub(crate) mod cluster;
 pub(crate) mod completions;
@@ -23,6 +24,7 @@ pub(crate) mod node;
 mod pages;
 pub(crate) mod partition;
 mod plan;
+mod restore;
 pub(crate) mod schedule;
 pub(crate) mod serve;
 pub(crate) mod status;
@@ -48,6 +50,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Instance(instance) => ask(instance.run(global)),
         Command::Entity(entity) => ask(entity.run(global)),
         Command::Events(events) => ask(events.run(global)),
+        Command::Backup(backup) => ask(backup.run(global)),
         Command::Lease(lease) => ask(lease.run(global)),
         Command::Node(node) => ask(node.run(global)),
         Command::Partition(partition) => ask(partition.run(global)),

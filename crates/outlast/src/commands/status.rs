@@ -47,6 +47,9 @@ fn head(status: &api::NodeStatus, look: &Look) -> String {
     for api::Degraded { because, stops, goes_on } in &status.degraded {
         lines.push(format!("degraded by {because} · unavailable: {stops} · still working: {goes_on}"));
     }
+    for api::Warning { detail, next, .. } in &status.notices {
+        lines.push(format!("notice: {detail} · next: {next}"));
+    }
     lines.iter().map(|line| cell::plain(line) + "\n").collect()
 }
 

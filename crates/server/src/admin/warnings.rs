@@ -278,6 +278,19 @@ pub fn of_queue(queued: &Queued) -> Vec<Warning> {
     broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
 }
 
+/// A notice that names the hubs without backup. It does not affect health.
+pub fn without_backup(hubs: &[api::Hub]) -> Option<Warning> {
+    const NAMED_MAX: usize = 5;
+    let mut lacking = hubs.iter().filter(|hub| hub.backup.is_none() && hub.deleted_at.is_none());
+    let names = Vec::from_iter(lacking.by_ref().take(NAMED_MAX).map(|hub| hub.name.as_str())).join(", ");
+    let detail = match lacking.count() {
+        0 => format!("task hubs without backup: {names}"),
+        more => format!("task hubs without backup: {names} and {more} more"),
+    };
+    let next = "outlast backup enable HUB --to URL".to_owned();
+    (!names.is_empty()).then(|| Warning { next, ..warning(&codes::BACKUP_DISABLED, detail) })
+}
+
 #[cfg(test)]
 mod tests {
     use crate::config::{Loader, Profile};

@@ -6,12 +6,16 @@
 
 mod archiver;
 mod coordinator;
+mod diff;
 mod error;
 mod freeze;
 mod manage;
+mod preview;
+pub mod report;
 pub mod restore;
 mod sources;
 mod store;
+mod tasks;
 mod verify;
 
 use std::sync::Arc;
@@ -23,11 +27,14 @@ use engine::catalog::{self, HubView, Refusal};
 use engine::time::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
 
+pub use archive::stage::Meter;
+pub use diff::{Against, SAMPLES};
 pub use error::BackupError;
 pub use freeze::Thaw;
 pub use manage::HubBackup;
 pub use sources::{RestorePoint, Scratch, Selector};
 pub use store::Location;
+pub use tasks::{TaskInfo, TaskOutput, Tasks};
 pub use verify::Verified;
 
 use crate::node::{HubError, Node, for_each_open_hub};
@@ -44,6 +51,7 @@ pub struct BackupService {
     stores: store::Stores,
     snapshots: Semaphore,
     stagings: Semaphore,
+    tasks: Tasks,
     /// Changes when a verification on this node has ended.
     verifications: watch::Sender<()>,
 }
@@ -56,6 +64,7 @@ impl BackupService {
         Arc::new(Self {
             node,
             stores: store::Stores::default(),
+            tasks: Tasks::default(),
             snapshots,
             stagings,
             verifications: watch::Sender::default(),
@@ -76,6 +85,12 @@ impl BackupService {
             () = archivers => {}
             () = control => {}
         }
+        self.tasks.clear();
+    }
+
+    /// The long operations that callers have started on this node.
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks
     }
 
     /// The node that it runs on.

@@ -152,7 +152,7 @@ impl RestoreJob {
     }
 
     /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
-    pub(in crate::catalog) fn audit_text(&self) -> (String, String, String) {
+    pub fn audit_text(&self) -> (String, String, String) {
         let verb = if self.replaces == 0 { "restore-hub" } else { "replace-hub" };
         let detail = format!("{} archive {} at {}", self.origin.url, self.origin.archive, self.requested);
         (verb.to_owned(), self.hub.name.clone(), detail)

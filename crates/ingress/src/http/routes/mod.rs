@@ -13,12 +13,13 @@ mod tests;
 use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
-use super::{access, cluster, entities, feed, leases, queued, schedules, singletons, specification};
+use super::{access, backup, cluster, entities, feed, leases, queued, schedules, singletons, specification};
 
 /// The routes of the admin API, one line per handler module.
 pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
     RouteTable::new([
         access::routes(),
+        backup::routes(),
         cluster::constraints::routes(),
         cluster::health::routes(),
         cluster::resolve::routes(),

@@ -10,6 +10,10 @@ impl Backend for Fake {
         Err(Problem::new(&codes::NOT_READY, "the fake backend has no node"))
     }
 
+    fn backup(&self) -> Result<&Arc<server::backup::BackupService>, Problem> {
+        Err(Problem::new(&codes::NOT_READY, "the fake backend has no node"))
+    }
+
     fn is_ready(&self) -> bool {
         self.lacks != "data"
     }
@@ -36,6 +40,7 @@ impl Backend for Fake {
 
     fn status(&self) -> Answer<'_, NodeStatus> {
         answer(NodeStatus {
+            notices: Vec::new(),
             schema: SCHEMA,
             node: "1".to_owned(),
             version: "0.1.0".to_owned(),

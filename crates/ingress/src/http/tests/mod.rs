@@ -127,6 +127,8 @@ fn hub(name: &str, state: HubState) -> Hub {
     Hub {
         placement: None,
         owner: None,
+        freezes: Vec::new(),
+        backup: None,
         workers: Vec::new(),
         name: name.to_owned(),
         state,

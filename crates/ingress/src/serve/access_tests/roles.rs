@@ -35,6 +35,25 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("POST", "/api/v1/cluster/break-lock", RECOVERY),
     ("GET", "/api/v1/approvals", RECOVERY),
     ("POST", "/api/v1/approvals/{number}", RECOVERY),
+    ("GET", "/api/v1/backup", READERS),
+    ("PUT", "/api/v1/backup", RECOVERY),
+    ("GET", "/api/v1/hubs/{hub}/backup", READERS),
+    ("PUT", "/api/v1/hubs/{hub}/backup", RECOVERY),
+    ("GET", "/api/v1/hubs/{hub}/backup/archives", READERS),
+    ("GET", "/api/v1/hubs/{hub}/backup/archives?from=invalid", RECOVERY),
+    ("GET", "/api/v1/hubs/{hub}/backup/archives?archive=a", RECOVERY),
+    ("POST", "/api/v1/hubs/{hub}/backup/create", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/backup/verify", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/backup/diff", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/freeze", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/thaw", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/thaw?attest_source_dead=true", RECOVERY),
+    ("POST", "/api/v1/restore-plans/hubs", RECOVERY),
+    ("POST", "/api/v1/restore-plans/cluster", RECOVERY),
+    ("POST", "/api/v1/restores", RECOVERY),
+    ("POST", "/api/v1/restores/{number}/cancel", RECOVERY),
+    ("GET", "/api/v1/restores", READERS),
+    ("GET", "/api/v1/restores/{number}", READERS),
     ("GET", "/api/v1/audit", SECURITY),
     ("GET", "/api/v1/credentials", SECURITY),
     ("POST", "/api/v1/credentials", SECURITY),
@@ -93,5 +112,34 @@ async fn a_hub_is_begun_afresh_only_by_who_is_operator_and_recovery_admin() {
     assert_eq!(hub().await, before);
     assert_eq!(wipe("both").await, Ok(()));
     assert_ne!(hub().await, before);
+    guarded.server.stop().await.expect("an orderly stop");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_request_cannot_reach_beyond_the_role_through_its_body() {
+    let guarded = Guarded::start().await;
+    guarded.let_in("operator", Role::Operator, &[]).await;
+    guarded.let_in("hub-operator", Role::Operator, &[OWN]).await;
+    guarded.let_in("recovery", Role::RecoveryAdmin, &[]).await;
+    guarded.let_in("hub-recovery", Role::RecoveryAdmin, &[OWN]).await;
+    let mut http = guarded.http().await;
+    let mut post = async |name: &str, path: &str, body: &str| {
+        send(&mut http, ("POST", &format!("/api/v1/{path}")), Some(name), body.to_owned()).await
+    };
+    for (name, path, body, status) in [
+        ("recovery", "hubs/own/backup/verify", r#"{"from":"invalid"}"#, 202),
+        ("operator", "hubs/own/backup/verify", r#"{"from":"invalid"}"#, 403),
+        ("hub-recovery", "hubs/own/backup/verify", r#"{"from":"invalid"}"#, 403),
+        ("hub-operator", "hubs/own/backup/diff", r#"{"against_at":"latest"}"#, 202),
+        ("hub-operator", "hubs/own/backup/diff", r#"{"against_hub":"other"}"#, 403),
+        ("recovery", "restore-plans/cluster", r#"{"from":"invalid"}"#, 202),
+        ("recovery", "restore-plans/cluster", r#"{"from":"invalid","with_credentials":true}"#, 403),
+    ] {
+        assert_eq!(post(name, path, body).await.status(), status, "{name} {path} {body}");
+    }
+    let mut apply = serde_json::json!({ "specification": { "backup": { "to": "file:///data/backup" } } });
+    let planned = post("operator", "cluster/apply", &apply.to_string()).await;
+    apply["plan"] = serde_json::from_slice::<api::ChangePlan>(planned.body()).expect("a plan").plan.into();
+    assert_eq!(post("operator", "cluster/apply", &apply.to_string()).await.status(), 403);
     guarded.server.stop().await.expect("an orderly stop");
 }

@@ -2,7 +2,9 @@
 
 mod cluster;
 mod plan;
+mod review;
 mod runner;
 
 pub use cluster::{ClusterPlan, ClusterRequest};
 pub use plan::{RestorePlan, Target};
+pub use review::{HubsRequest, Prepared};

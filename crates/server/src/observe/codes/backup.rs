@@ -81,4 +81,14 @@ super::codes! { BACKUP_CODES
         "The hub is frozen here permanently. Writes that it accepted after the restore point exist only here and in its archive."
         "Send clients and workers to the restored cluster. Read what you need from this hub, then delete it."
     }
+    Error BACKUP_TASK_NOT_FOUND "OL-6017" "backup task not found" {
+        "The task or restore plan has expired, its node has restarted, or it belongs to another node or caller."
+        "Its result is not available. Restores that have already started continue."
+        "Repeat the command. Behind a load balancer, pass the address of one node with `--server`."
+    }
+    Error RESTORE_NOT_FOUND "OL-6018" "restore not found" {
+        "No restore has this id. Only the receipts of recent restores are kept."
+        "Nothing was changed."
+        "List restores with `outlast backup restores`."
+    }
 }

@@ -1,0 +1,208 @@
+//! Backup configuration, status, restore points and freezes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::Warning;
+use crate::client::operations;
+
+operations! {
+    /// Returns the backup status of every task hub.
+    fn backup_status() -> BackupStatus = GET "/api/v1/backup";
+    /// Returns the backup status of a task hub.
+    fn hub_backup_status(hub: &str) -> BackupStatus = GET "/api/v1/hubs/{hub}/backup";
+    /// Sets or clears the default backup location.
+    fn set_default_backup() -> BackupChange = PUT "/api/v1/backup", query: BackupDryRun, body: BackupSpec;
+    /// Enables, changes or disables the backup of a task hub.
+    fn set_backup(hub: &str) -> BackupChange =
+        PUT "/api/v1/hubs/{hub}/backup", query: BackupDryRun, body: BackupSpec;
+    /// Lists the restorable ranges and gaps of a task hub.
+    fn list_archives(hub: &str) -> ArchiveList = GET "/api/v1/hubs/{hub}/backup/archives", query: ArchiveQuery;
+    /// Stops all writes and work of a task hub.
+    fn freeze_hub(hub: &str) -> FreezeReceipt = POST "/api/v1/hubs/{hub}/freeze", query: BackupDryRun;
+    /// Resumes a frozen task hub.
+    fn thaw_hub(hub: &str) -> FreezeReceipt = POST "/api/v1/hubs/{hub}/thaw", query: ThawQuery;
+}
+
+/// The desired backup location.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BackupSpec {
+    /// A `file://`, `s3://`, `az://` or `gs://` URL. Empty disables backup and keeps the archive.
+    pub to: String,
+    /// Retention period, from 1 to 3650. By default the current one, or else 7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_days: Option<u32>,
+}
+
+/// Parameters of a backup change or a freeze.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct BackupDryRun {
+    /// Validate the request without changing anything or contacting the store.
+    pub dry_run: bool,
+}
+
+/// A configured backup location.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupLocation {
+    /// URL of the store.
+    pub url: String,
+    /// Retention period.
+    pub keep_days: u32,
+}
+
+/// The receipt of a change to a backup location.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupChange {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Absent for the cluster default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hub: Option<String>,
+    /// Absent if backup was disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<BackupLocation>,
+    /// Absent if backup is now disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<BackupLocation>,
+    /// Existing task hubs that receive the new default, because they were never configured.
+    pub inherited_by: Vec<String>,
+    /// False for a dry run.
+    pub applied: bool,
+}
+
+/// The backup status of task hubs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupStatus {
+    /// Version of the response format.
+    pub schema: u32,
+    /// The location that new hubs receive. Omitted in the status of one hub.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default: Option<BackupLocation>,
+    /// Task hubs that are not deleted.
+    pub hubs: Vec<HubBackupStatus>,
+}
+
+/// The backup of one task hub.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct HubBackupStatus {
+    /// Task hub name.
+    pub hub: String,
+    /// Absent if backup is disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// ID of the archive that the hub writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+    /// Retention period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_days: Option<u32>,
+    /// Age of the oldest acknowledged write that is not restorable. Absent if unknown, or if nothing is restorable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rpo_ms: Option<u64>,
+    /// Why the hub is frozen: `manual`, `restored`, `restore-ID` or `superseded`.
+    pub freezes: Vec<String>,
+    /// The most severe condition that needs attention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Warning>,
+    /// Absent if the store did not respond in time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verification: Option<BackupVerification>,
+}
+
+/// The last verification of an archive.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupVerification {
+    /// When it ran. Absent if the archive was never verified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// Why it failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Warning>,
+    /// The last restore point that passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified: Option<String>,
+}
+
+/// Selects archives. Either parameter requires the recovery-admin role for all hubs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct ArchiveQuery {
+    /// Backup location. By default the hub's own, or else the cluster's.
+    pub from: Option<String>,
+    /// Archive ID.
+    pub archive: Option<String>,
+}
+
+/// The archives that hold a task hub's history.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveList {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Backup location.
+    pub url: String,
+    /// Newest first.
+    pub archives: Vec<BackupArchive>,
+}
+
+/// An archive. A hub starts a new one when it is replaced, and when backup is enabled again.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupArchive {
+    /// Archive ID.
+    pub archive: String,
+    /// Backup ID of the cluster that wrote it.
+    pub cluster: String,
+    /// Creation time.
+    pub started_at: String,
+    /// Restorable intervals, including both ends, oldest first.
+    pub ranges: Vec<TimeRange>,
+    /// The intervals between them, excluding both ends.
+    pub gaps: Vec<TimeRange>,
+    /// Why the ranges cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Warning>,
+}
+
+/// An interval between two restore points.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct TimeRange {
+    /// The earlier point.
+    pub from: String,
+    /// The later point.
+    pub to: String,
+}
+
+/// Parameters of a thaw.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct ThawQuery {
+    /// Report what a thaw requires, without changing anything.
+    pub dry_run: bool,
+    /// Attest that the source of a cluster restore cannot run. Requires the recovery-admin role for all hubs.
+    pub attest_source_dead: bool,
+    /// Thaw a restored hub that has fewer replicas than its minimum.
+    pub accept_single_copy: bool,
+}
+
+/// The plan or receipt of a freeze or thaw.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct FreezeReceipt {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Task hub name.
+    pub hub: String,
+    /// The freeze reasons that are set or cleared. Empty if there is nothing to thaw.
+    pub reasons: Vec<String>,
+    /// Partitions of a restored hub that have fewer replicas than its minimum.
+    pub under_replicated: usize,
+    /// ID of the archive whose hub the thaw takes over. If present, the thaw requires attestation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub supersedes: Option<String>,
+    /// False for a dry run.
+    pub applied: bool,
+}

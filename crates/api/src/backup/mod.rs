@@ -1,0 +1,16 @@
+//! Backup, restore and freeze.
+//!
+//! Restore points are RFC 3339 times without rounding, so that they can be passed back. Requests also accept a
+//! relative time such as `10m ago`, which the server resolves with the cluster's clock.
+
+mod config;
+mod restores;
+mod tasks;
+
+pub use config::*;
+pub use restores::*;
+pub use tasks::*;
+
+pub(crate) fn operations() -> Vec<crate::Operation> {
+    [config::operations(), restores::operations(), tasks::operations()].concat()
+}

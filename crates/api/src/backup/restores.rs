@@ -1,0 +1,223 @@
+//! Restores of task hubs and clusters: plan, start, progress and receipt.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::client::operations;
+use crate::{BackupProgress, BackupSource, BackupTask, Differences, RestorePoint, Warning};
+
+operations! {
+    /// Starts a task that plans and previews the restore of task hubs.
+    fn plan_restore() -> BackupTask = POST "/api/v1/restore-plans/hubs", body: RestoreRequest;
+    /// Starts a task that plans the restore of a cluster.
+    fn plan_cluster_restore() -> BackupTask = POST "/api/v1/restore-plans/cluster", body: ClusterRestoreRequest;
+    /// Starts exactly the restores of a plan.
+    fn start_restores() -> RestoreList = POST "/api/v1/restores", body: StartRestores;
+    /// Lists running restores and the receipts of recent ones.
+    fn list_restores() -> RestoreList = GET "/api/v1/restores";
+    /// Returns a running restore or its receipt.
+    fn show_restore(number: u32) -> Restore = GET "/api/v1/restores/{number}";
+    /// Cancels a restore that has not created its hub yet.
+    fn cancel_restore(number: u32) -> Restore = POST "/api/v1/restores/{number}/cancel";
+}
+
+/// Request to plan the restore of task hubs to one time.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// 1 to 10 task hubs.
+    pub hubs: Vec<RestoreTarget>,
+    /// The restore point. For several hubs, `latest` is the newest time that all have archived.
+    #[serde(default)]
+    pub source: BackupSource,
+    /// Skip the preview, which reads the whole backup.
+    #[serde(default)]
+    pub no_preview: bool,
+}
+
+/// A task hub to restore. Exactly one of `new_name` and `replace` must be set.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreTarget {
+    /// The hub's name in the backup.
+    pub hub: String,
+    /// Create the restored hub under this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_name: Option<String>,
+    /// Replace the live hub, which stays soft-deleted under another name.
+    #[serde(default)]
+    pub replace: bool,
+}
+
+/// Request to plan the restore of a cluster into this empty one.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterRestoreRequest {
+    /// Backup location.
+    pub from: String,
+    /// The time for all hubs. By default each hub's newest restore point.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// Backup ID of the source, if several clusters use the location.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// Task hubs to leave out.
+    #[serde(default)]
+    pub skip: Vec<String>,
+    /// Import credentials too. This also requires the security-admin role.
+    #[serde(default)]
+    pub with_credentials: bool,
+}
+
+/// What a restore would do.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RestorePlan {
+    /// The task hubs that it creates.
+    pub hubs: Vec<PlannedRestore>,
+    /// Present for a cluster restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<PlannedClusterRestore>,
+    /// How closely the states of several hubs agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<String>,
+    /// Consequences to consider first.
+    pub warnings: Vec<String>,
+}
+
+/// The source of a cluster restore.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PlannedClusterRestore {
+    /// Backup ID of the source cluster.
+    pub id: String,
+    /// Time of the catalog snapshot from which definitions are imported.
+    pub saved_at: String,
+    /// Names of the credentials to import.
+    pub credentials: Vec<String>,
+    /// Task hubs whose restore an earlier run has started.
+    pub resumed: Vec<String>,
+    /// Task hubs that are not restored, each with the reason.
+    pub left_out: BTreeMap<String, String>,
+}
+
+/// The planned restore of one task hub.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PlannedRestore {
+    /// Name of the restored hub.
+    pub hub: String,
+    /// Whether it takes that name from a live hub.
+    pub replaces: bool,
+    /// The state that it receives.
+    pub point: RestorePoint,
+    /// Absent if the preview was skipped, and in a cluster restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preview: Option<RestorePreview>,
+}
+
+/// The effect of a restore on the work of a task hub.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RestorePreview {
+    /// The changes since the restore point, which the restore undoes. Absent without a readable live hub.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instances: Option<Differences>,
+    /// The same for entities.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entities: Option<Differences>,
+    /// Activities that may run again: open at the restore point, or scheduled after it.
+    pub activities: RepeatedWork,
+    /// Timers and delayed starts that are overdue, and fire as soon as the hub is thawed.
+    pub timers: RepeatedWork,
+    /// What the preview could not examine.
+    pub incomplete: Vec<String>,
+}
+
+/// Activities or timers that a restored hub runs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RepeatedWork {
+    /// Total number.
+    pub count: u64,
+    /// The first 20 that were found.
+    pub samples: Vec<WorkSample>,
+}
+
+/// An activity or timer in a preview.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct WorkSample {
+    /// ID of its orchestration instance.
+    pub instance: String,
+    /// The name and state of the activity, or the due time of the timer.
+    pub detail: String,
+}
+
+/// Request to apply a restore plan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StartRestores {
+    /// ID of the finished planning task, which the same caller started on the same node.
+    pub plan: String,
+}
+
+/// Restores, oldest first.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RestoreList {
+    /// Version of the response format.
+    pub schema: u32,
+    /// One per restored task hub.
+    pub restores: Vec<Restore>,
+}
+
+/// The restore of one task hub. Once it has ended, this is its receipt.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct Restore {
+    /// Restore ID.
+    pub id: u32,
+    /// Name of the restored hub.
+    pub hub: String,
+    /// The current stage or the outcome.
+    pub state: RestoreState,
+    /// Backup location.
+    pub url: String,
+    /// ID of the source archive.
+    pub archive: String,
+    /// Time of the restore point.
+    pub at: String,
+    /// Last restored log index of each partition.
+    pub indexes: Vec<u64>,
+    /// Lineage of the restored hub.
+    pub lineage: u64,
+    /// Name under which the replaced hub stays soft-deleted, once the restore is done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<String>,
+    /// Progress of the current attempt.
+    pub progress: BackupProgress,
+    /// Why the restore failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Warning>,
+    /// The caller who started it.
+    pub by: String,
+    /// Start time.
+    pub started_at: String,
+    /// Time of the last progress report, or of the end.
+    pub updated_at: String,
+    /// State digest of each restored partition, in hex.
+    pub digests: Vec<String>,
+}
+
+/// The stage of a restore.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreState {
+    /// A node builds the hub's tables from the archive.
+    #[default]
+    Staging,
+    /// The restored hub exists. It starts frozen.
+    Done,
+    /// The restore failed or was cancelled, and the hub that it was to replace is being thawed.
+    Aborting,
+    /// The restore has ended without changing anything.
+    Failed,
+    /// A value added by a newer server.
+    #[serde(other, skip_serializing)]
+    Unknown,
+}

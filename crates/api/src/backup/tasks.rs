@@ -1,0 +1,163 @@
+//! Operations that read whole archives. They run as tasks on the node that received the request.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::RestorePlan;
+use crate::client::operations;
+
+operations! {
+    /// Starts a task that ends once everything acknowledged so far is restorable.
+    fn create_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/create", query: CreateBackupQuery;
+    /// Starts a task that verifies a restore point.
+    fn verify_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/verify", body: BackupSource;
+    /// Starts a task that compares a restore point with a live hub or another restore point.
+    fn diff_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/diff", body: DiffRequest;
+    /// Returns the progress, result or error of a task.
+    fn show_backup_task(task: &str) -> BackupTask = GET "/api/v1/backup/tasks/{task}";
+}
+
+/// Parameters of an on-demand backup.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct CreateBackupQuery {
+    /// Also upload a new snapshot of every partition.
+    pub snapshot: bool,
+}
+
+/// Selects a restore point. `from` and `archive` require the recovery-admin role for all hubs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct BackupSource {
+    /// An RFC 3339 time, a relative time such as `10m ago`, or `latest`, which is the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// Backup location. By default the hub's own, or else the cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// Archive ID, for a location that holds several hubs of this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+}
+
+/// Request to compare a restore point with another state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct DiffRequest {
+    /// The restore point.
+    pub source: BackupSource,
+    /// The task hub to compare with. By default the same one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub against_hub: Option<String>,
+    /// Compare with this restore point of that hub instead of its live state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub against_at: Option<String>,
+    /// How many instances and how many entities to name, up to 1000. The default is 20.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub samples: Option<usize>,
+}
+
+/// A task on one node. Only the caller who started it can read it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupTask {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Task ID.
+    pub id: String,
+    /// How much of the archive it has read.
+    pub progress: BackupProgress,
+    /// Absent while the task runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<BackupTaskResult>,
+}
+
+/// Download progress, in bytes as stored.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupProgress {
+    /// Read so far.
+    pub bytes: u64,
+    /// Size of the objects that are known to be needed so far.
+    pub total_bytes: u64,
+    /// Remaining time at the average rate so far.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eta_seconds: Option<u64>,
+}
+
+/// The result of a task. One field is set, depending on the operation.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupTaskResult {
+    /// The restore point that was created or verified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub point: Option<RestorePoint>,
+    /// The result of a comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub diff: Option<BackupDiff>,
+    /// A restore that can be started with the task's ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RestorePlan>,
+}
+
+/// A state of a task hub that is consistent across its partitions.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RestorePoint {
+    /// The hub's name in the backup.
+    pub hub: String,
+    /// Backup location.
+    pub url: String,
+    /// Archive ID.
+    pub archive: String,
+    /// Time of the restore point.
+    pub at: String,
+    /// Writes up to this long before `at` may be left out to keep the partitions consistent.
+    pub retreat_ms: u64,
+    /// Last log index of each partition.
+    pub indexes: Vec<u64>,
+    /// Number of orchestration instances, after a verification.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instances: Option<u64>,
+}
+
+/// The changes that lead from a restore point to another state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BackupDiff {
+    /// The `before` side.
+    pub point: RestorePoint,
+    /// Task hub of the `after` side.
+    pub against_hub: String,
+    /// Its restore point. Absent for the live state, which is read page by page while the hub runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub against_at: Option<String>,
+    /// Compared by execution, status, history length, pending events and update time.
+    pub instances: Differences,
+    /// Compared by state size, pending operations, lock holder and modification time.
+    pub entities: Differences,
+}
+
+/// Exact counts, and a bounded sample of the differences.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct Differences {
+    /// Equal on both sides.
+    pub unchanged: u64,
+    /// Not in the restore point.
+    pub added: u64,
+    /// Only in the restore point.
+    pub removed: u64,
+    /// Different on the two sides.
+    pub changed: u64,
+    /// Removed items first, then changed and added ones, each ordered by ID.
+    pub samples: Vec<Difference>,
+}
+
+/// An instance or entity that differs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct Difference {
+    /// Instance or entity ID.
+    pub id: String,
+    /// Summary at the restore point. Absent if it does not exist there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// Summary on the other side. Absent if it does not exist there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
