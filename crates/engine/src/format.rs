@@ -9,8 +9,10 @@ use prost::Message as _;
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{Lease, LeaseChange, rows as catalog};
 use crate::partition::command::Message;
+use crate::partition::feed::backup::{BACKUP_PROBLEMS, BackupProblemsRow};
 use crate::partition::feed::rows as feed;
 use crate::partition::maintenance;
+use crate::partition::purges;
 use crate::partition::schedules::rows as schedules;
 use crate::partition::singletons;
 use crate::partition::state::activities::ActivityRow;
@@ -80,6 +82,8 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         schedules::SCHEDULE => is::<schedules::ScheduleRow>(value),
         schedules::DUE => is::<schedules::DueRow>(value),
         singletons::SINGLETON => is::<singletons::Singleton>(value),
+        purges::PURGE => is::<purges::PurgeRecord>(value),
+        BACKUP_PROBLEMS => is::<BackupProblemsRow>(value),
         maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),
         keys::PAYLOAD => is::<PayloadRow>(value),
         // The text itself.

@@ -231,6 +231,8 @@ fn visit_command<E>(
         | Command::ConfigureFeed(_)
         | Command::HoldSingleton(_)
         | Command::TellOfLease(_)
+        | Command::ReportBackup(_)
+        | Command::ImportInstance(_)
         | Command::AcknowledgeFeed(_)
         | Command::MarkEntityStuck(_)
         | Command::Maintain(_)

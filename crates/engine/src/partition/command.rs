@@ -12,7 +12,10 @@ use std::collections::BTreeMap;
 
 use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext};
 pub use crate::partition::entities::command::*;
-use crate::partition::feed::command::{AcknowledgeFeed, ConfigureFeed, ResendEvents, TellOfLease};
+use crate::partition::feed::command::{
+    AcknowledgeFeed, ConfigureFeed, ReportBackup, ResendEvents, TellOfLease,
+};
+use crate::partition::import::ImportInstance;
 use crate::partition::maintenance::Maintain;
 pub use crate::partition::message::*;
 pub use crate::partition::payloads::StorePayload;
@@ -33,7 +36,7 @@ pub struct Entry {
     /// What is asked.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96"
     )]
     pub command: Option<Command>,
 }
@@ -169,6 +172,12 @@ pub enum Command {
     /// Operator or leader: freezes, archive progress and lineage. From edition 5 on.
     #[prost(message, tag = "90")]
     Maintain(Maintain),
+    /// Operator: restore one instance or entity. From edition 5 on.
+    #[prost(message, tag = "95")]
+    ImportInstance(ImportInstance),
+    /// Leader: the state of the hub's backup, for the feed. From edition 5 on.
+    #[prost(message, tag = "96")]
+    ReportBackup(ReportBackup),
 }
 
 /// Creates an instance. Tags 1 and 2 of every client command are the instance and the request id.
@@ -292,6 +301,9 @@ pub struct Purge {
     /// Set where it was found by a filter: it may have ended anew since. From edition 3 on.
     #[prost(message, optional, tag = "4")]
     pub only: Option<PurgeFilter>,
+    /// Who asks. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    #[prost(string, tag = "5")]
+    pub caller: String,
 }
 
 /// What an instance must still be to be purged; what is empty or absent does not restrict.

@@ -70,6 +70,7 @@ impl Command {
             Self::ResumeEntity(command) => Some(&mut command.request),
             Self::PutSchedule(command) => Some(&mut command.request),
             Self::ChangeSchedule(command) => Some(&mut command.request),
+            Self::ImportInstance(command) => Some(&mut command.request),
             Self::HoldSingleton(command) => Some(&mut command.request),
             Self::StorePayload(_)
             | Self::CompleteOrchestrationTurn(_)
@@ -85,6 +86,7 @@ impl Command {
             | Self::ForceTerminate(_)
             | Self::ConfigureFeed(_)
             | Self::TellOfLease(_)
+            | Self::ReportBackup(_)
             | Self::AcknowledgeFeed(_)
             | Self::FireSchedule(_)
             | Self::MarkEntityStuck(_)

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use engine::partition::command::Command;
 use engine::partition::feed::command::{
-    AcknowledgeFeed, ConfigureFeed, LeaseEvent, LeasePlace, LeaseStands, ResendEvents, TellOfLease,
-    Undelivered,
+    AcknowledgeFeed, ConfigureFeed, LeaseEvent, LeasePlace, LeaseStands, ReportBackup, ResendEvents,
+    TellOfLease, Undelivered,
 };
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent};
 
@@ -105,4 +105,13 @@ pub(crate) fn standing(standing: &FeedStatus) -> String {
         writeln!(told, "{name} up to {upto}, missed {}, letters {}", known.missed, known.letters).unwrap();
     }
     told
+}
+
+pub(crate) fn report_backup(words: &Words) -> Command {
+    let name = format!("backup{}", words.at(1));
+    Command::ReportBackup(ReportBackup {
+        reporter: u32::try_from(words.number("from", 0)).unwrap(),
+        what: Lifecycle::ALL.map(i32::from).into_iter().find(|what| word(*what) == name).unwrap(),
+        cause: "store".to_owned(),
+    })
 }

@@ -83,6 +83,8 @@ fn command_name(command: &Command) -> &'static str {
         Command::CompleteEntityBatch(_) => "complete_entity_batch",
         Command::MarkEntityStuck(_) => "mark_entity_stuck",
         Command::AdvanceEntity(_) => "advance_entity",
+        Command::ImportInstance(_) => "import_instance",
+        Command::ReportBackup(_) => "report_backup",
         Command::Maintain(_) => "maintain",
         Command::CompleteOrchestrationTurn(_) => "complete_orchestration_turn",
         Command::CompleteActivity(_) => "complete_activity",
@@ -106,7 +108,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited: what a later change adds is in a file of its own.
-const ENTRIES: [&str; 8] = [
+const ENTRIES: [&str; 9] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -115,8 +117,9 @@ const ENTRIES: [&str; 8] = [
     "entries-payloads.txt",
     "entries-leases.txt",
     "entries-singletons.txt",
+    "entries-imports.txt",
 ];
-const ROWS: [&str; 8] = [
+const ROWS: [&str; 9] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -125,6 +128,7 @@ const ROWS: [&str; 8] = [
     "rows-payloads.txt",
     "rows-singletons.txt",
     "rows-children.txt",
+    "rows-purges.txt",
 ];
 
 #[test]
@@ -283,7 +287,7 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
         created_to: Some(at(2)),
         ended_for_seconds: 0,
     };
-    let purge = Purge { instance: "a".to_owned(), request: None, recursive: true, only: Some(only) };
+    let purge = Purge { instance: "a".to_owned(), recursive: true, only: Some(only), ..Purge::default() };
     let entry = Entry { at: at(3), edition: 0, command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-filter.txt", &now);

@@ -11,6 +11,7 @@ mod entities;
 mod entity_words;
 mod feed;
 mod formats;
+mod imports;
 mod lease;
 mod models;
 mod outcomes;

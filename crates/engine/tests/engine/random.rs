@@ -141,7 +141,7 @@ impl World {
             7 => Command::Suspend(Suspend { instance, request, reason: text }),
             8 | 9 => Command::Resume(Resume { instance, request, reason: text }),
             10 => Command::Terminate(Terminate { instance, request, output: text, recursive: flag }),
-            11 => Command::Purge(Purge { instance, request, recursive: flag, only: None }),
+            11 => Command::Purge(Purge { instance, request, recursive: flag, ..Purge::default() }),
             12 => {
                 let execution = format!("{:032x}", self.dice.next());
                 Command::Restart(Restart { instance, request, execution })
@@ -419,7 +419,7 @@ impl World {
                     output: None,
                     recursive: true,
                 }));
-                self.apply(Command::Purge(Purge { instance, request: None, recursive: true, only: None }));
+                self.apply(Command::Purge(Purge { instance, recursive: true, ..Purge::default() }));
             }
             self.turns.clear();
             self.batches.clear();
@@ -444,7 +444,7 @@ impl World {
                     recursive: false,
                 }));
                 self.apply(Command::ForceTerminate(ForceTerminate { instance: instance.clone(), execution }));
-                self.apply(Command::Purge(Purge { instance, request: None, recursive: false, only: None }));
+                self.apply(Command::Purge(Purge { instance, recursive: false, ..Purge::default() }));
             }
             if found.is_empty() && page.is_empty() {
                 return;

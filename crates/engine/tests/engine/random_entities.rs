@@ -79,7 +79,7 @@ impl World {
     pub(crate) fn entity_client(&mut self) -> Command {
         let (entity, request) = ((*self.dice.pick(&ENTITIES)).to_owned(), self.request());
         match self.dice.below(10) {
-            0 => Command::DeleteEntity(DeleteEntity { entity, request }),
+            0 => Command::DeleteEntity(DeleteEntity { entity, request, caller: String::new() }),
             1 => Command::ResumeEntity(ResumeEntity { entity, request }),
             _ => {
                 let event =
@@ -137,7 +137,7 @@ impl World {
         for entity in ENTITIES {
             let entity = entity.to_owned();
             self.apply(Command::ResumeEntity(ResumeEntity { entity: entity.clone(), request: None }));
-            self.apply(Command::DeleteEntity(DeleteEntity { entity, request: None }));
+            self.apply(Command::DeleteEntity(DeleteEntity { entity, ..DeleteEntity::default() }));
         }
     }
 }

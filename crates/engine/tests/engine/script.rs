@@ -21,10 +21,11 @@ use prost::Message as _;
 use crate::entity_words;
 use crate::support::{LEASE, LINEAGE, Machine, Memory, raise_epoch};
 use crate::words::{self, Words};
-use crate::{feed, payloads, schedules};
+use crate::{feed, imports, payloads, schedules};
 
 pub(crate) struct Script {
     machine: Machine,
+    exported: imports::LastExport,
     turns: BTreeMap<String, (Turn, TokenEpoch)>,
     batches: BTreeMap<String, (Batch, TokenEpoch)>,
     activities: Vec<(ActivityKey, i32, String, TokenEpoch)>,
@@ -42,6 +43,7 @@ impl Script {
             activities: Vec::new(),
             follow_ups: Vec::new(),
             delivered: None,
+            exported: imports::LastExport::default(),
         }
     }
 
@@ -78,6 +80,10 @@ impl Script {
                 self.machine.edition = words.at(1).parse().unwrap();
                 String::new()
             }
+            "export" => self.exported.export(&mut self.machine, words.id()),
+            "import" => self.apply(self.exported.import(&words, request(&words))),
+            "purges" => imports::purge_records(&mut self.machine),
+            "report-backup" => self.apply(feed::report_backup(&words)),
             "lead" => self.lead(),
             "follow" => self.follow(),
             "deliver" => self.deliver(&words),
@@ -180,7 +186,7 @@ impl Script {
                 let event = Box::new(entity_words::signal(words, self.machine.at));
                 Command::SignalEntity(SignalEntity { entity: instance, request, event })
             }
-            "delete" => Command::DeleteEntity(DeleteEntity { entity: instance, request }),
+            "delete" => Command::DeleteEntity(DeleteEntity { entity: instance, request, caller: by(words) }),
             "resume-entity" => Command::ResumeEntity(ResumeEntity { entity: instance, request }),
             "release" => {
                 let section = entity_words::section(words);
@@ -533,5 +539,9 @@ fn rewind(instance: String, request: Option<RequestId>, words: &Words) -> Comman
 fn purge(instance: String, request: Option<RequestId>, words: &Words) -> Command {
     let of_age = |_| PurgeFilter { ended_for_seconds: words.number("age", 0), ..PurgeFilter::default() };
     let only = words.get("age").map(of_age);
-    Command::Purge(Purge { instance, request, recursive: words.has("recursive"), only })
+    Command::Purge(Purge { instance, request, recursive: words.has("recursive"), only, caller: by(words) })
+}
+
+fn by(words: &Words) -> String {
+    words.get("by").unwrap_or_default()
 }

@@ -193,7 +193,7 @@ pub(super) async fn purge(
     use proto::purge_instances_request::Request;
     let hub = call.hub().await?;
     let recursive = request.recursive;
-    let like = Purge { recursive, ..Purge::default() };
+    let like = Purge { recursive, caller: call.principal.name().to_owned(), ..Purge::default() };
     // An entity's state is not lost to a caller that means orchestrations.
     let is_meant = |id: &String| !(request.is_orchestration && EntityId::is_meant(id));
     let is_one = match &request.request {
@@ -249,7 +249,7 @@ pub(super) async fn purge(
     })
 }
 
-/// Writes down what is about to go by a filter, and what came of it. What is purged by its id is not written down:
+/// Audits a purge by filter and its result. A purge by id is recorded in its partition instead, because
 /// programs do that all day, also while the catalog is away.
 async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
     let deed = deed(verb, call.hub_name(), &detail);
@@ -265,7 +265,7 @@ async fn purge_all(call: &Call, hub: &Hub, ids: &[String], like: &Purge) -> Resu
 
 async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32, Status> {
     if let Ok(entity) = call.entity(id) {
-        return entities::delete(hub, entity).await;
+        return entities::delete(hub, entity, like.caller.clone()).await;
     }
     let Ok(instance) = call.instance(id) else { return Ok(0) };
     let purge = Purge { instance: instance.as_str().to_owned(), ..like.clone() };

@@ -150,9 +150,9 @@ fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
     let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
     let found: Option<Vec<Lifecycle>> = words.map(envelope::parse).collect();
     found.ok_or(
-        "allowed: started, suspended, resumed, stuck, completed, failed, terminated, purged, rewound; of the hub's \
+        "allowed: started, suspended, resumed, stuck, completed, failed, terminated, purged, rewound, restored; of the hub's \
          lease: handover_started, handover_completed, handover_aborted, failover, released, lost, acquired, unowned, \
-         refused_worker",
+         refused_worker; of its backup: backup_lagging, backup_gap, backup_verification_failed, backup_recovered",
     )
 }
 

@@ -122,6 +122,7 @@ fn brings_work(command: &Command) -> bool {
         | Command::RaiseEvent(_)
         | Command::Restart(_)
         | Command::Rewind(_)
+        | Command::ImportInstance(_)
         | Command::SignalEntity(_)
         | Command::PutSchedule(_)
         | Command::FireSchedule(_) => true,
@@ -150,6 +151,7 @@ fn brings_work(command: &Command) -> bool {
         | Command::ConfigureFeed(_)
         | Command::AcknowledgeFeed(_)
         | Command::TellOfLease(_)
+        | Command::ReportBackup(_)
         | Command::MarkEntityStuck(_)
         | Command::Maintain(_)
         | Command::AdvanceEntity(_) => false,

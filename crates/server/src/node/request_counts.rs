@@ -58,6 +58,8 @@ impl Counted {
             | Command::ConfigureFeed(_)
             | Command::HoldSingleton(_)
             | Command::TellOfLease(_)
+            | Command::ReportBackup(_)
+            | Command::ImportInstance(_)
             | Command::AcknowledgeFeed(_) => Self::Other,
         }
     }

@@ -58,6 +58,11 @@ pub fn word(what: Lifecycle) -> &'static str {
         Lifecycle::Acquired => "acquired",
         Lifecycle::Unowned => "unowned",
         Lifecycle::RefusedWorker => "refused_worker",
+        Lifecycle::Restored => "restored",
+        Lifecycle::BackupLagging => "backup_lagging",
+        Lifecycle::BackupGap => "backup_gap",
+        Lifecycle::BackupVerificationFailed => "backup_verification_failed",
+        Lifecycle::BackupRecovered => "backup_recovered",
     }
 }
 
@@ -96,13 +101,16 @@ fn time(event: &LifecycleEvent) -> String {
 pub fn cloud_event(origin: &Origin, event: &LifecycleEvent) -> Value {
     let (kind, subject, data) = match &event.lease {
         Some(lease) => ("lease", site(event.what, lease), lease_data(("hub", origin), event.what, lease)),
+        None if event.what.is_backup() => {
+            ("backup", origin.hub.as_str(), json!({"hub": origin.hub, "reason": event.reason}))
+        }
         None => ("instance", event.instance.as_str(), instance_data(origin, event)),
     };
     json!({
         "specversion": "1.0",
         "id": origin.id(event),
         "source": format!("/hubs/{}", origin.hub),
-        "type": format!("outlast.{kind}.{}", word(event.what)),
+        "type": format!("outlast.{kind}.{}", word(event.what).trim_start_matches("backup_")),
         "subject": subject,
         "time": time(event),
         "datacontenttype": "application/json",
@@ -167,6 +175,11 @@ fn grid_status(what: Lifecycle) -> &'static str {
         Lifecycle::Acquired => "Acquired",
         Lifecycle::Unowned => "Unowned",
         Lifecycle::RefusedWorker => "RefusedWorker",
+        Lifecycle::Restored => "Restored",
+        Lifecycle::BackupLagging => "Lagging",
+        Lifecycle::BackupGap => "Gap",
+        Lifecycle::BackupVerificationFailed => "VerificationFailed",
+        Lifecycle::BackupRecovered => "Recovered",
     }
 }
 
@@ -174,6 +187,9 @@ fn grid_event(origin: &Origin, event: &LifecycleEvent) -> Value {
     let status = grid_status(event.what);
     let (about, kind, data) = match &event.lease {
         Some(lease) => ("lease", "leaseEvent", lease_data(("hubName", origin), event.what, lease)),
+        None if event.what.is_backup() => {
+            ("backup", "backupEvent", json!({"hubName": origin.hub, "reason": event.reason}))
+        }
         None => {
             let data = json!({
                 "hubName": origin.hub,

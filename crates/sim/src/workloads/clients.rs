@@ -188,7 +188,7 @@ impl Client {
             ClientOp::Terminate => {
                 Command::Terminate(Terminate { instance, request, output: None, recursive: true })
             }
-            ClientOp::Purge => Command::Purge(Purge { instance, request: None, recursive: true, only: None }),
+            ClientOp::Purge => Command::Purge(Purge { instance, recursive: true, ..Purge::default() }),
             ClientOp::Signal(number) => {
                 let signaled = EntityOperationSignaled {
                     operation: "add".to_owned(),

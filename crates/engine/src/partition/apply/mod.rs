@@ -18,7 +18,7 @@ mod raise_epoch;
 mod raise_event;
 mod receive_messages;
 mod restart;
-mod rewind;
+pub(super) mod rewind;
 mod start_orchestration;
 mod suspend;
 mod sweep;
@@ -30,7 +30,7 @@ use crate::partition::command::{Command, RequestId};
 use crate::partition::effect::{Effect, Effects, Refusal, Reply};
 use crate::partition::state::payloads::Named;
 use crate::partition::state::{Outcome, State};
-use crate::partition::{feed, schedules, singletons};
+use crate::partition::{feed, import, schedules, singletons};
 use crate::rows::{Loaded, WorkingSet};
 use crate::time::Timestamp;
 
@@ -91,6 +91,8 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),
         Command::ForceTerminate(c) => answer(state, |s| terminate::apply_force(s, c)),
         Command::HoldSingleton(c) => client(state, call(&c.request), |s| singletons::hold(s, c)),
+        Command::ImportInstance(c) => client(state, call(&c.request), |s| import::apply::import(s, c)),
+        Command::ReportBackup(c) => answer(state, |s| feed::backup::report(s, c)),
         Command::TellOfLease(c) => answer(state, |s| feed::lease::tell(s, c)),
         Command::ConfigureFeed(c) => answer(state, |s| feed::apply::configure(s, c)),
         Command::FireSchedule(c) => answer(state, |s| schedules::apply::fire(s, c)),
@@ -125,7 +127,7 @@ fn answer<'a>(state: &mut State<'a>, act: impl FnOnce(&mut State<'a>) -> Loaded<
 }
 
 /// An event that confirms no action.
-fn event(at: Timestamp, kind: EventKind) -> HistoryEvent {
+pub(super) fn event(at: Timestamp, kind: EventKind) -> HistoryEvent {
     confirmation(at, -1, kind)
 }
 

@@ -23,6 +23,11 @@ pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     if command.request.is_some() {
         state.remember_start(&instance)?;
     }
+    state.record_purge(
+        instance.id.as_str(),
+        &command.caller,
+        command.recursive && instance.has_children(),
+    )?;
     lifecycle::remove(state, &instance, reach)?;
     Ok(Reply::Purged { count: 1 })
 }

@@ -9,6 +9,7 @@ use crate::partition::apply::event;
 use crate::partition::command::{Resume, Suspend};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::feed::Lifecycle;
+use crate::partition::import;
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
 use crate::partition::state::instances::Instance;
@@ -35,6 +36,7 @@ pub(super) fn apply_resume(state: &mut State, command: &Resume) -> Loaded<Reply>
     if !instance.become_released() {
         return Ok(Reply::Unchanged);
     }
+    import::apply::schedule_deferred(state, &mut instance)?;
     let resumed = EventKind::ExecutionResumed(ExecutionResumed { input: command.reason.clone() });
     let reason = command.reason.as_deref().unwrap_or("");
     state.tell(Lifecycle::Resumed, &instance, reason)?;

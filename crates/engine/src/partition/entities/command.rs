@@ -31,6 +31,9 @@ pub struct DeleteEntity {
     /// See [`SignalEntity::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
+    /// Who asks. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    #[prost(string, tag = "3")]
+    pub caller: String,
 }
 
 /// Takes a lock from a critical section whose execution has ended: nobody else would.

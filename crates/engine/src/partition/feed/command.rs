@@ -141,3 +141,17 @@ pub struct ResendEvents {
     #[prost(uint64, repeated, tag = "3")]
     pub numbers: Vec<u64>,
 }
+
+/// Reports the state of the hub's backup to the feed of its first partition.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReportBackup {
+    /// The partition whose archiver reports, or `u32::MAX` for verification.
+    #[prost(uint32, tag = "1")]
+    pub reporter: u32,
+    /// The reporter's problem, or [`Lifecycle::BackupRecovered`] if it has none.
+    #[prost(enumeration = "Lifecycle", tag = "2")]
+    pub what: i32,
+    /// Becomes the reason of the event.
+    #[prost(string, tag = "3")]
+    pub cause: String,
+}

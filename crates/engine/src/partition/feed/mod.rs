@@ -10,6 +10,7 @@
 //! there is never one without the other.
 
 pub(crate) mod apply;
+pub(crate) mod backup;
 pub mod command;
 pub(crate) mod invariants;
 pub(crate) mod lease;
@@ -41,6 +42,8 @@ pub enum Lifecycle {
     Purged = 8,
     /// It had failed and tries again.
     Rewound = 9,
+    /// It was imported from a backup.
+    Restored = 10,
     /// The hub's lease: somebody sends it to another site.
     HandoverStarted = 20,
     /// It is at the other site.
@@ -59,11 +62,19 @@ pub enum Lifecycle {
     Unowned = 27,
     /// A worker of another app than the owner's came and was sent away.
     RefusedWorker = 28,
+    /// Uploads to the hub's archive are late or have stopped.
+    BackupLagging = 40,
+    /// Log entries were dropped before they were archived.
+    BackupGap = 41,
+    /// The newest restore point failed verification.
+    BackupVerificationFailed = 42,
+    /// The hub's backup has no problem any more.
+    BackupRecovered = 43,
 }
 
 impl Lifecycle {
-    /// All: those of instances in the order of an instance's life, then those of leases.
-    pub const ALL: [Self; 18] = [
+    /// All: those of instances in the order of an instance's life, then those of leases and backups.
+    pub const ALL: [Self; 23] = [
         Self::Started,
         Self::Suspended,
         Self::Resumed,
@@ -73,6 +84,7 @@ impl Lifecycle {
         Self::Terminated,
         Self::Purged,
         Self::Rewound,
+        Self::Restored,
         Self::HandoverStarted,
         Self::HandoverCompleted,
         Self::HandoverAborted,
@@ -82,5 +94,17 @@ impl Lifecycle {
         Self::Acquired,
         Self::Unowned,
         Self::RefusedWorker,
+        Self::BackupLagging,
+        Self::BackupGap,
+        Self::BackupVerificationFailed,
+        Self::BackupRecovered,
     ];
+
+    /// Whether the event is about the hub's backup.
+    pub fn is_backup(self) -> bool {
+        matches!(
+            self,
+            Self::BackupLagging | Self::BackupGap | Self::BackupVerificationFailed | Self::BackupRecovered
+        )
+    }
 }

@@ -87,7 +87,7 @@ impl State<'_> {
     }
 }
 
-fn shortened(reason: &str) -> String {
+pub(super) fn shortened(reason: &str) -> String {
     let mut end = reason.len().min(limits::NAME_BYTES_MAX);
     while !reason.is_char_boundary(end) {
         end -= 1;

@@ -37,7 +37,7 @@ pub(crate) enum Addressee {
 }
 
 /// The number of no execution.
-const NO_EXECUTION: u64 = u64::MAX;
+pub(crate) const NO_EXECUTION: u64 = u64::MAX;
 
 impl Addressee {
     fn number(self, instance: &Instance) -> u64 {

@@ -95,6 +95,9 @@ pub(crate) struct InstanceRow {
     /// The critical section the execution is in, or wants to be in.
     #[prost(message, optional, boxed, tag = "31")]
     pub(crate) section: Option<Box<OpenSection>>,
+    /// Task ids of the activities that an imported instance schedules when it is resumed.
+    #[prost(int32, repeated, tag = "35")]
+    pub(crate) deferred_activities: Vec<i32>,
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
 }

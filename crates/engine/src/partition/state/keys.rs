@@ -8,6 +8,7 @@ use crate::id::{EntityId, InstanceId, LogId, PartitionId, fmix64, fnv1a64};
 use crate::partition::command::{RequestId, Section};
 use crate::partition::feed::rows::{EVENT, LETTER};
 use crate::partition::maintenance::MAINTENANCE;
+use crate::partition::purges::PURGE;
 use crate::payload::PayloadHash;
 use crate::rows::{Key, KeyBuilder};
 use crate::time::Timestamp;
@@ -207,5 +208,5 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
 /// Whether a row of this key may name large texts: not those themselves, the partition's own row, or the feed's, where
 /// the end of a name and the tag behind it could pass for one.
 pub(crate) fn holds_references(key: &Key) -> bool {
-    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE)
+    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE | PURGE)
 }

@@ -64,6 +64,9 @@ pub(crate) struct MetaRow {
     /// Whether the maintenance row exists, which saves other partitions the lookup.
     #[prost(bool, tag = "28")]
     pub(crate) has_maintenance: bool,
+    /// Purges ever recorded.
+    #[prost(uint64, tag = "68")]
+    pub(crate) purges: u64,
 }
 
 impl Row for MetaRow {}

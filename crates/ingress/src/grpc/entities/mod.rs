@@ -145,8 +145,8 @@ async fn release_if_orphaned(call: &Call, hub: &Hub, lock: &LockedEntity) -> Res
 }
 
 /// Removes an entity's state; how many had one.
-pub(super) async fn delete(hub: &Hub, entity: EntityId) -> Result<u32, Status> {
-    let delete = DeleteEntity { entity: entity.as_str().to_owned(), request: None };
+pub(super) async fn delete(hub: &Hub, entity: EntityId, caller: String) -> Result<u32, Status> {
+    let delete = DeleteEntity { entity: entity.as_str().to_owned(), request: None, caller };
     let reply = hub.ask(entity.as_instance(), Command::DeleteEntity(delete)).await;
     match reply.map_err(|error| status::unavailable(&error))? {
         Reply::Purged { count } => Ok(count),

@@ -184,7 +184,11 @@ async fn delete(
 ) -> Result<JsonBody<Purged>, Problem> {
     app.allow(Action::Purge, Resource::Instance(&path.hub, path.id.as_instance()))?;
     let entity = path.id.as_str().to_owned();
-    let command = Command::DeleteEntity(DeleteEntity { entity, request: repeat.request });
+    let command = Command::DeleteEntity(DeleteEntity {
+        entity,
+        request: repeat.request,
+        caller: app.caller()?.name().to_owned(),
+    });
     match app.backend.ask(path.hub.clone(), path.id.as_instance().clone(), command).await? {
         Reply::Purged { count: 0 } => {
             let found = app.backend.entity(path.hub, path.id.clone()).await?;

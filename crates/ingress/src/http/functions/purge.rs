@@ -152,7 +152,9 @@ async fn purge_page(app: &App, hub: &str, page: &[Instance], only: &PurgeFilter)
 }
 
 async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>) -> Result<u32, Problem> {
-    let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false, only };
+    // A purge by filter is in the audit log, and would displace the records of purges by id.
+    let caller = if only.is_none() { app.caller()?.name().to_owned() } else { String::new() };
+    let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false, only, caller };
     match Arc::clone(&app.backend).ask(hub, id.clone(), Command::Purge(command)).await? {
         Reply::Purged { count } => Ok(count),
         // It is queued.

@@ -204,6 +204,7 @@ async fn purge(
         request: repeat.request,
         recursive: purging.recursive,
         only: None,
+        caller: app.caller()?.name().to_owned(),
     });
     let id = path.id.clone();
     match app.backend.ask(path.hub.clone(), path.id, command).await? {

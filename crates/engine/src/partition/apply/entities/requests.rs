@@ -22,6 +22,7 @@ pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEnt
 pub(in crate::partition::apply) fn delete(state: &mut State, command: &DeleteEntity) -> Loaded<Reply> {
     let found = state.entity_named(&command.entity)?.filter(|entity| entity.row.state_bytes.is_some());
     let Some(mut entity) = found else { return Ok(Reply::Purged { count: 0 }) };
+    state.record_purge(entity.id.as_str(), &command.caller, false)?;
     state.set_state(&mut entity, None)?;
     entity.row.turn += 1;
     state.settle(entity)?;

@@ -110,6 +110,15 @@ fn begin_again(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     state.set_value(instance, Value::CustomStatus, custom_status)
 }
 
+/// Makes the start event of an earlier execution name the current one. Other events are unchanged.
+pub(crate) fn rebind(instance: &Instance, mut event: HistoryEvent) -> HistoryEvent {
+    if let Some(EventKind::ExecutionStarted(started)) = &mut event.kind {
+        started.orchestration_instance = Some(lifecycle::orchestration_instance(instance));
+        started.parent_instance = instance.row.parent.as_deref().map(lifecycle::parent_info);
+    }
+    event
+}
+
 fn write_history(
     state: &mut State,
     instance: &mut Instance,
@@ -117,12 +126,8 @@ fn write_history(
     rewound: &HistoryEvent,
 ) -> Loaded<()> {
     let mut addition = Addition::default();
-    for (audience, mut event) in history {
-        if let Some(EventKind::ExecutionStarted(started)) = &mut event.kind {
-            started.orchestration_instance = Some(lifecycle::orchestration_instance(instance));
-            started.parent_instance = instance.row.parent.as_deref().map(lifecycle::parent_info);
-        }
-        addition.push_for(audience, &event);
+    for (audience, event) in history {
+        addition.push_for(audience, &rebind(instance, event));
     }
     addition.push_hidden(rewound);
     state.append_history(instance, addition)
