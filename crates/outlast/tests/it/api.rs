@@ -106,6 +106,8 @@ fn server(scratch: &Scratch) -> Server {
     let data = scratch.join("data");
     let mut command = dev(&data, ANY_PORT, ANY_PORT);
     command.env("OUTLAST_HTTP__WAIT_MAX", "1s").env("OUTLAST_HUBS__PARTITIONS", "2");
+    // With this file missing the node builds no store client, so a generated URL reaches no host and no directory.
+    command.env("OUTLAST_BACKUP__CREDENTIALS_FILE", scratch.join("missing"));
     let server = Server::ready(&data, Program::start(&mut command));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(live(&server)).expect("the server answers");

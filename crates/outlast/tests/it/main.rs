@@ -11,6 +11,7 @@
 #![expect(clippy::print_stderr, reason = "what a failed test says about itself")]
 
 mod api;
+mod backup;
 mod broken_disk;
 mod cluster;
 mod control;

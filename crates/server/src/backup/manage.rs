@@ -49,6 +49,7 @@ impl BackupService {
                 "the retention period must be 1 to {KEEP_DAYS_MAX} days"
             )));
         }
+        let bucket = self.bucket(location.url())?;
         if let Some(directory) = location.directory() {
             if std::path::absolute(&self.node.config().node.data_dir)
                 .is_ok_and(|data| directory.starts_with(data))
@@ -61,7 +62,7 @@ impl BackupService {
             let failed = |why| Error::Unavailable(format!("cannot create {}: {why}", directory.display()));
             platform.disk.create_dir_all(directory).map_err(failed)?;
         }
-        self.bucket(location.url())?.probe(platform.entropy.next_u64()).await?;
+        bucket.probe(platform.entropy.next_u64()).await?;
         Ok(SetBackup { hub: hub.to_owned(), url: location.url().to_owned(), keep_days, nonce: self.nonce() })
     }
 

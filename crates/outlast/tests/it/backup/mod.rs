@@ -1,0 +1,147 @@
+//! Backup and restore through the CLI, against real nodes and local object stores.
+
+mod clustered;
+mod damage;
+mod disaster;
+mod replace;
+mod store_faults;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::program::{Program, python};
+use crate::scratch::Scratch;
+use crate::server::{Server, Settings};
+
+/// Uploads, heartbeats and checkpoints come often, so that short tests span many of them.
+const FREQUENT: Settings =
+    &[("OUTLAST_BACKUP__INTERVAL", "500ms"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];
+
+fn settings(more: impl IntoIterator<Item = (&'static str, String)>) -> Settings {
+    let more = more.into_iter().map(|(name, value)| (name, &*value.leak()));
+    FREQUENT.iter().copied().chain(more).collect::<Vec<_>>().leak()
+}
+
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
+
+/// Runs a command that must succeed, and returns its JSON.
+fn run(server: &Server, command: &str) -> Value {
+    server.ask(&words(command))
+}
+
+/// Runs a command that must fail with an error code, and returns its output.
+#[track_caller]
+fn refused(server: &Server, command: &str, code: &str) -> String {
+    let mut program = server.outlast(&words(command));
+    let (status, output) = (program.ended(), program.so_far());
+    assert!(
+        !status.success() && output.contains(code),
+        "`{command}` should fail with {code}: {status}\n{output}"
+    );
+    output
+}
+
+fn file_url(directory: &Path) -> String {
+    format!("file://{}", directory.display()).replace(' ', "%20")
+}
+
+/// Makes everything acknowledged so far restorable. Returns the restore point.
+fn create(server: &Server, hub: &str) -> String {
+    run(server, &format!("backup create {hub}"))["at"].as_str().expect("a restore point").to_owned()
+}
+
+fn start(server: &Server, hub: &str, id: &str) {
+    run(server, &format!("--hub {hub} instance start unhandled --id {id}"));
+}
+
+fn field(list: &Value, name: &str) -> Vec<String> {
+    let items = list.as_array().expect("a list").iter();
+    let mut values: Vec<String> = items.map(|item| item[name].as_str().expect("a text").to_owned()).collect();
+    values.sort();
+    values
+}
+
+fn instances(server: &Server, hub: &str) -> Vec<String> {
+    field(&run(server, &format!("--hub {hub} instance list"))["instances"], "id")
+}
+
+fn wait_for_problem(server: &Server, code: &Value) {
+    server.ask_until(&words("backup status orders"), |it| {
+        it["hubs"][0].is_object() && it["hubs"][0]["problem"]["code"] == *code
+    });
+}
+
+/// The objects in a folder of the first archive's partition 0, oldest first.
+fn objects(store: &Path, folder: &str) -> Vec<PathBuf> {
+    let list = |directory: PathBuf| {
+        let entries = std::fs::read_dir(directory).expect("the folder exists");
+        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("it is readable").path()).collect();
+        paths.sort();
+        paths
+    };
+    list(list(store.join("data"))[0].join("1/0").join(folder))
+}
+
+/// Replaces an object by a named pipe, on which a reader blocks. The returned function puts the object back.
+fn block_reads(object: &Path) -> impl FnOnce() {
+    let content = std::fs::read(object).expect("the object exists");
+    std::fs::remove_file(object).expect("it can be removed");
+    Program::start(Command::new("mkfifo").arg(object)).succeeded();
+    move || {
+        std::fs::remove_file(object).expect("the pipe can be removed");
+        std::fs::write(object, content).expect("the object can be written");
+    }
+}
+
+/// One node whose hub `orders` has the instance `first` and is backed up to a directory.
+struct BackedUp {
+    server: Server,
+    store: PathBuf,
+    /// A restore point with just that instance.
+    first: String,
+    scratch: Scratch,
+}
+
+impl BackedUp {
+    fn start(partitions: u32, settings: Settings) -> Self {
+        let scratch = Scratch::new();
+        let (server, store) = (Server::start_with(&scratch.join("data"), settings), scratch.join("store"));
+        run(&server, &format!("hub create orders --partitions {partitions}"));
+        start(&server, "orders", "first");
+        run(&server, &format!("backup enable orders --to {}", file_url(&store)));
+        Self { first: create(&server, "orders"), server, store, scratch }
+    }
+}
+
+/// A Python client and worker that place orders until they are dropped.
+struct Orders(Program);
+
+impl Orders {
+    fn place(server: &Server, hub: &str) -> Self {
+        Self(Program::start(python("backup_orders.py").args(["place", &server.grpc(), hub])))
+    }
+
+    /// Waits for `more` orders, and returns how many are acknowledged at least.
+    fn advance(&mut self, more: usize) -> usize {
+        let count = self.0.so_far().lines().filter(|line| line.starts_with("acknowledged")).count() + more;
+        self.0.wait_for_lines(count, "acknowledged");
+        count
+    }
+
+    /// Finishes all orders of a hub, which must include the first `acknowledged`. Returns how many there are.
+    fn finish(server: &Server, hub: &str, acknowledged: usize) -> usize {
+        let mut program = Program::start(python("backup_orders.py").args(["finish", &server.grpc(), hub]));
+        let verdict = program.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
+        let orders = verdict["orders"].as_array().expect("a list");
+        assert!((0..acknowledged).all(|number| orders.contains(&json!(number))), "{acknowledged}: {verdict}");
+        // Every order moved exactly one item, under the locks.
+        let count = i64::try_from(orders.len()).expect("few orders");
+        let expected = json!({"orders": orders, "intact": true, "sold": Vec::from_iter(1..=count), "totals": [-count, count]});
+        assert_eq!(verdict, expected);
+        orders.len()
+    }
+}

@@ -1,0 +1,89 @@
+//! Freezing a hub and replacing it in place, also across kills.
+
+use super::*;
+use crate::sites::receiver::Receiver;
+use crate::until::until_it_is;
+
+#[test]
+fn a_replaced_hub_goes_back_and_the_old_one_can_be_undeleted() {
+    let BackedUp { mut server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    start(&server, "orders", "second");
+    let second = create(&server, "orders");
+    let preview =
+        server.outlast(&words(&format!("hub restore orders --at {first} --replace --dry-run"))).succeeded();
+    assert!(preview.contains("second"), "{preview}");
+    assert_eq!(instances(&server, "orders"), ["first", "second"]);
+
+    let receipt = run(&server, &format!("hub restore orders --at {first} --replace --yes"));
+    run(&server, "hub thaw orders --yes");
+    start(&server, "orders", "third");
+    let old = format!("orders-replaced-{}", receipt["restores"][0]["id"]);
+    run(&server, &format!("hub undelete {old}"));
+    for _ in 0..2 {
+        assert_eq!(
+            [instances(&server, "orders"), instances(&server, &old)],
+            [["first", "third"], ["first", "second"]]
+        );
+        refused(&server, &format!("--hub {old} instance start order"), "OL-6001");
+        server.kill_and_restart();
+    }
+    // A time before the replacement is in the previous archive.
+    run(&server, &format!("hub restore orders --at {second} --as undone --yes"));
+    assert_eq!(instances(&server, "undone"), ["first", "second"]);
+}
+
+#[test]
+fn a_restore_resumes_after_a_kill_and_a_cancelled_one_changes_nothing() {
+    let BackedUp { mut server, first, store, scratch: _scratch } = BackedUp::start(2, FREQUENT);
+    let page = &objects(&store, "pages")[0];
+    let unblock = block_reads(page);
+    let begin = |server: &Server| {
+        let command =
+            server.outlast(&words(&format!("hub restore orders --at {first} --replace --no-preview --yes")));
+        let status =
+            server.ask_until(&words("backup status orders"), |it| it["hubs"][0]["freezes"][0].is_string());
+        (command, status["hubs"][0]["freezes"][0].as_str().expect("a reason").replace("restore-", ""))
+    };
+    let (mut cancelled, id) = begin(&server);
+    refused(&server, "hub thaw orders --yes", "OL-6011");
+    run(&server, &format!("backup cancel {id}"));
+    assert!(!cancelled.ended().success());
+    start(&server, "orders", "second");
+
+    let (resumed, _) = begin(&server);
+    server.signal("STOP");
+    unblock();
+    server.kill_and_restart();
+    resumed.succeeded();
+    assert_eq!(instances(&server, "orders"), ["first"]);
+}
+
+#[test]
+fn work_and_webhooks_resume_after_a_freeze() {
+    let (scratch, mut receiver) = (Scratch::new(), Receiver::start());
+    let webhook =
+        [("HUB", "orders"), ("URL", receiver.url()), ("SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")];
+    let webhook =
+        webhook.map(|(key, value)| (&*format!("OUTLAST_EVENTS__MAIL__{key}").leak(), value.to_owned()));
+    let server = Server::start_with(&scratch.join("data"), settings(webhook));
+    run(&server, "hub create orders --partitions 3");
+    let mut orders = Orders::place(&server, "orders");
+    let acknowledged = orders.advance(6);
+    run(&server, "hub freeze orders --yes");
+    drop(orders);
+    let frozen = run(&server, "--hub orders instance list");
+    refused(&server, "--hub orders instance raise order-0 paid", "OL-6001");
+    run(&server, &format!("backup enable orders --to {}", file_url(&scratch.join("store"))));
+    create(&server, "orders");
+    until_it_is(
+        || server.metrics(),
+        |all| all.iter().any(|it| it == r#"outlast_backup_rpo_seconds{hub="orders"} 0"#),
+    );
+    assert_eq!(run(&server, "--hub orders instance list"), frozen);
+
+    run(&server, "hub thaw orders --yes");
+    Orders::finish(&server, "orders", acknowledged);
+    receiver.wait_for("order-0 completed", |it| {
+        it["subject"] == "order-0" && it["type"] == "outlast.instance.completed"
+    });
+}

@@ -1,0 +1,131 @@
+//! Stores that deny access, fail, hang or lack create-only puts.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+
+use super::*;
+use crate::cluster::free;
+use crate::stores::Store;
+
+const REQUESTS_MAX: usize = 100;
+
+/// A loopback S3 endpoint that gives every request the same status and stores nothing.
+fn endpoint_answering(status: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(REQUESTS_MAX).flatten() {
+            let mut request = BufReader::new(&stream);
+            let head: Vec<String> =
+                request.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+            let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            drop(request.read_exact(&mut vec![0; length.unwrap_or(0)]));
+            drop(write!(
+                stream,
+                "HTTP/1.1 {status}\r\nETag: \"1\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+            ));
+        }
+    });
+    address
+}
+
+#[test]
+fn an_unusable_store_is_refused_with_its_cause() {
+    let (scratch, azure) = (Scratch::new(), Store::azure());
+    let credentials = scratch.join("credentials");
+    let file = ("OUTLAST_BACKUP__CREDENTIALS_FILE", credentials.display().to_string());
+    let mut server = Server::start_with(
+        &scratch.join("data"),
+        settings([file, ("OUTLAST_BACKUP__REQUEST_TIMEOUT", "8s".to_owned())]),
+    );
+    run(&server, "hub create orders --partitions 1");
+    let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
+    for (address, code, cause) in [
+        (free(), "OL-6003", "refused"),
+        (hanging.local_addr().unwrap().to_string(), "OL-6003", "no response within"),
+        (endpoint_answering("507 Insufficient Storage"), "OL-6003", "Insufficient Storage"),
+        (endpoint_answering("403 Forbidden"), "OL-6004", "403"),
+        (endpoint_answering("501 Not Implemented"), "OL-6005", "create-only"),
+        (endpoint_answering("200 OK"), "OL-6005", "create-only"),
+    ] {
+        let access =
+            format!("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_ENDPOINT=http://{address}");
+        std::fs::write(&credentials, access).unwrap();
+        let output = refused(&server, "backup enable orders --to s3://bucket", code);
+        assert!(output.contains(cause) && !output.contains("hunter2"), "{output}");
+    }
+    refused(
+        &server,
+        &format!("backup enable orders --to {}", file_url(&scratch.join("data/backup"))),
+        "OL-6002",
+    );
+
+    let [(name, account), (key_name, key)] = azure.credentials();
+    let use_key = |key: &str| {
+        let access =
+            format!("{name}={account}\n{key_name}={key}\nAZURE_STORAGE_ENDPOINT={}", azure.endpoint());
+        std::fs::write(&credentials, access).unwrap();
+    };
+    let enable = format!("backup enable orders --to {}", azure.url());
+    use_key("d3Jvbmc=");
+    refused(&server, &enable, "OL-6004");
+    refused(&server, "backup create orders", "OL-6010");
+    use_key(&key);
+    run(&server, &enable);
+    create(&server, "orders");
+    assert!(!server.log().contains(&key));
+}
+
+/// Runs `during` while a file stands in place of the store's directory, so that every request fails.
+fn outage(store: &Path, during: impl FnOnce()) {
+    let (away, link) = (store.with_extension("away"), store.with_extension("link"));
+    // A symbolic link can be replaced atomically, so no upload finds the path free and recreates it.
+    let point_to = |target: &Path| {
+        std::os::unix::fs::symlink(target, &link)
+            .and_then(|()| std::fs::rename(&link, store))
+            .expect("the link is replaced");
+    };
+    std::fs::write(&away, "").expect("the scratch directory is writable");
+    point_to(&away);
+    during();
+    point_to(&store.with_extension("real"));
+}
+
+#[test]
+fn writes_go_on_during_an_outage_and_only_a_long_one_leaves_a_gap() {
+    let small = settings([("OUTLAST_BACKUP__RETAINED_BYTES_MAX", "64KiB".to_owned())]);
+    let BackedUp { mut server, first, store, scratch: _scratch } = BackedUp::start(1, small);
+    server.stop();
+    std::fs::rename(&store, store.with_extension("real")).unwrap();
+    outage(&store, || {
+        server.restart();
+        start(&server, "orders", "short");
+        refused(&server, "backup create orders", "OL-6003");
+        wait_for_problem(&server, &json!("OL-6013"));
+        // A clean stop checkpoints the entry, which must stay in the WAL nevertheless.
+        server.stop();
+        server.restart();
+    });
+    create(&server, "orders");
+    assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
+
+    outage(&store, || {
+        wait_for_problem(&server, &json!("OL-6013"));
+        start(&server, "orders", "lost");
+        run(
+            &server,
+            &format!("--hub orders instance start unhandled --id long --input \"{}\"", "x".repeat(100_000)),
+        );
+        wait_for_problem(&server, &json!("OL-6014"));
+    });
+    create(&server, "orders");
+    wait_for_problem(&server, &Value::Null);
+    assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"].as_array().map(Vec::len), Some(1));
+    let lost = run(&server, "--hub orders instance show lost");
+    let in_gap = format!("hub restore orders --at {} --as gap --yes", lost["created_at"].as_str().unwrap());
+    assert!(refused(&server, &in_gap, "OL-6009").contains("has a gap from"));
+    run(&server, &format!("hub restore orders --at {first} --as before --yes"));
+    run(&server, "hub restore orders --as after --yes");
+    assert_eq!(instances(&server, "before"), ["first"]);
+    assert_eq!(instances(&server, "after"), ["first", "long", "lost", "short"]);
+}
