@@ -153,6 +153,13 @@ impl Server {
         Ok(sleeps)
     }
 
+    /// The most resident memory that it has had.
+    pub(crate) fn peak_bytes(&self) -> anyhow::Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+        Ok(peak.context("no VmHWM in status")?.trim().parse::<u64>()? << 10)
+    }
+
     pub(crate) fn used(&self) -> anyhow::Result<Used> {
         used(&self.process.id().to_string())
     }

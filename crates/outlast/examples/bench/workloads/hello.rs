@@ -34,7 +34,7 @@ pub(crate) async fn run(server: Server, protocol: Protocol) -> anyhow::Result<St
     ))
 }
 
-async fn sequences(client: &Client, total: usize) -> anyhow::Result<()> {
+pub(super) async fn sequences(client: &Client, total: usize) -> anyhow::Result<()> {
     many(total, IN_FLIGHT, |_| {
         let client = client.clone();
         async move { one(&client, hello_sequence, "a").await }

@@ -25,9 +25,13 @@ async fn quick(_: Context, fails: bool) -> Result<u32, Failure> {
     if fails { Err(Failure::new("AsTold", "it was told to fail")) } else { Ok(1) }
 }
 
-pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
+pub(super) fn instances() -> usize {
     let asked = std::env::var("OUTLAST_BENCH_INSTANCES").ok().and_then(|count| count.parse().ok());
-    let instances: usize = asked.unwrap_or(INSTANCES);
+    asked.unwrap_or(INSTANCES)
+}
+
+pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
+    let instances = instances();
     fill(&server, instances).await?;
     let resident = |server: &Server| anyhow::Ok(server.used()?.resident_bytes as f64 / f64::from(1 << 20));
     let filled = resident(&server)?;
@@ -52,7 +56,7 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     Ok(format!("{told} · counts {rows} rows {time:.1?} · RSS {filled:.0} MiB, {after:.0} after a restart"))
 }
 
-async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
+pub(super) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
     let running = Worker::new(&server.grpc).orchestration(quick).start()?;
     let client = Client::new(&server.grpc)?;
     many(instances, 512, |number| {

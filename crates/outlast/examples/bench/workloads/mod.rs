@@ -3,6 +3,7 @@
 //!
 //! Not here: times as bounds. A slow machine is not a failure; one commit too many is.
 
+mod backup;
 mod cluster;
 mod entity;
 mod event;
@@ -30,7 +31,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 22] = [
+pub(crate) const NAMES: [&str; 25] = [
     "machine",
     "idle",
     "latency",
@@ -53,6 +54,9 @@ pub(crate) const NAMES: [&str; 22] = [
     "long",
     "waiting",
     "lists",
+    "backup",
+    "restore",
+    "restore_scale",
 ];
 
 /// Syncs of the log counted by the server.
@@ -66,6 +70,9 @@ const WAIT: Duration = Duration::from_secs(60);
 pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     match name {
         "idle" => return idle::run().await,
+        "backup" => return backup::overhead().await,
+        "restore" => return backup::against_rebuild().await,
+        "restore_scale" => return backup::scaling().await,
         "cluster" => return cluster::run().await,
         "failover" => return failover::run().await,
         "groups" => return groups::run().await,

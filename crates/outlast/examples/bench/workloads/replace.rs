@@ -32,7 +32,7 @@ async fn stored(_: Context, _text: String) -> Result<u32, Failure> {
     Ok(0)
 }
 
-async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Result<()> {
+pub(super) async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Result<()> {
     many(values, (4_000_000 / value_bytes).min(256), |number| {
         let client = client.clone();
         let word = format!("value {number:04} ");
@@ -45,7 +45,7 @@ async fn fill(client: &Client, values: usize, value_bytes: usize) -> anyhow::Res
 }
 
 /// Makes the third node's replica anew.
-async fn rebuild(nodes: &[Server]) -> Moved {
+pub(super) async fn rebuild(nodes: &[Server]) -> Moved {
     let before = nodes[2].counter(COPIED)?;
     nodes[0].ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
     arrival(nodes, 2, before).await
