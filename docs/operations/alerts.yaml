@@ -185,3 +185,21 @@ groups:
         annotations:
           summary: "A webhook receiver rejected events from task hub {{ $labels.hub }}; they are now dead letters"
           next: "outlast events dead-letters SUBSCRIPTION --hub {{ $labels.hub }}"
+      - alert: OutlastBackupRpoHigh
+        expr: max by (hub) (outlast_backup_rpo_seconds) > 300
+        labels: { severity: warning }
+        annotations:
+          summary: "The last {{ $value }} seconds of writes to task hub {{ $labels.hub }} are not restorable"
+          next: "outlast backup status {{ $labels.hub }}; outlast explain OL-6013"
+      - alert: OutlastBackupGap
+        expr: max by (hub) (outlast_backup_problem{code="OL-6014"}) > 0 or sum by (hub) (increase(outlast_backup_gaps_total[1h])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup of task hub {{ $labels.hub }} has a new gap"
+          next: "outlast backup list {{ $labels.hub }}; outlast explain OL-6014"
+      - alert: OutlastBackupBroken
+        expr: max by (hub, code) (outlast_backup_problem{code=~"OL-6008|OL-6015|OL-6016"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup of task hub {{ $labels.hub }} failed verification, or another cluster uses it"
+          next: "outlast explain {{ $labels.code }}"

@@ -141,3 +141,37 @@ tests:
             exp_annotations:
               summary: "Witness third is full for 2 partitions, which reject new work if they need it for quorum"
               next: outlast node list; outlast explain OL-4011
+  - name: a backup store fails until there is a gap, and verification fails
+    interval: 1m
+    input_series:
+      - series: outlast_backup_rpo_seconds{hub="orders"}
+        values: 0+60x10
+      - series: outlast_backup_problem{hub="orders",code="OL-6014"}
+        values: _x7 1x3
+      - series: outlast_backup_problem{hub="orders",code="OL-6015"}
+        values: _x9 1x1
+    alert_rule_test:
+      - { eval_time: 4m, alertname: OutlastBackupRpoHigh }
+      - { eval_time: 6m, alertname: OutlastBackupGap }
+      - { eval_time: 8m, alertname: OutlastBackupBroken }
+      - eval_time: 6m
+        alertname: OutlastBackupRpoHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders }
+            exp_annotations:
+              summary: The last 360 seconds of writes to task hub orders are not restorable
+              next: outlast backup status orders; outlast explain OL-6013
+      - eval_time: 8m
+        alertname: OutlastBackupGap
+        exp_alerts:
+          - exp_labels: { severity: critical, hub: orders }
+            exp_annotations:
+              summary: The backup of task hub orders has a new gap
+              next: outlast backup list orders; outlast explain OL-6014
+      - eval_time: 10m
+        alertname: OutlastBackupBroken
+        exp_alerts:
+          - exp_labels: { severity: critical, hub: orders, code: OL-6015 }
+            exp_annotations:
+              summary: The backup of task hub orders failed verification, or another cluster uses it
+              next: outlast explain OL-6015

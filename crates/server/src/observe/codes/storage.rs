@@ -11,7 +11,7 @@ super::codes! { STORAGE_CODES
     Error LOG_CORRUPT "OL-S002" "WAL is corrupt" {
         "A durable record in the write-ahead log (WAL) is unreadable, although later records are intact. The message names the file, position and partition."
         "The node does not run the affected partition, because skipping the record could lose acknowledged work. Other partitions keep running."
-        "In a cluster, start the node with its current data, never an older copy; peers rebuild its replicas. If it does not start, join under a new name with an empty data directory, then remove the old node with `outlast node decommission --force`. On a single node, run `outlast doctor`, which is read-only. If it finds that no data is lost, run `outlast doctor --salvage`. Otherwise restore the directory from a backup, or preserve it and report the problem."
+        "In a cluster, start the node with its current data, never an older copy; peers rebuild its replicas. If it does not start, join under a new name with an empty data directory, then remove the old node with `outlast node decommission --force`. On a single node, run `outlast doctor`, which is read-only. If it finds that no data is lost, run `outlast doctor --salvage`. Otherwise preserve the directory, report the problem, and run `outlast cluster restore --from URL` on an empty node."
     }
     Error TABLES_CORRUPT "OL-S003" "table file is corrupt" {
         "A value in a partition's tables fails its checksum, or the table file cannot be read or opened. The message names the file and key."
@@ -36,7 +36,7 @@ super::codes! { STORAGE_CODES
     Error FILE_MISSING "OL-S007" "data file is missing" {
         "A file that the WAL or a partition needs does not exist. The message names it."
         "A partition without its table file stays closed while the others keep running. If a WAL or catalog file is missing, the node does not start, because the remaining data could be inconsistent."
-        "If the file was moved, move it back. In a cluster, start the node with its current data, never an older copy. If it does not start, join under a new name with an empty data directory, then remove the old node with `outlast node decommission --force`. On a single node, restore the whole directory from one backup; never mix backups."
+        "If the file was moved, move it back. In a cluster, start the node with its current data, never an older copy. If it does not start, join under a new name with an empty data directory, then remove the old node with `outlast node decommission --force`. On a single node, run `outlast cluster restore --from URL` on an empty node, or put back one copy of the whole directory; never mix copies."
     }
     Warning SYNC_SLOW "OL-S008" "disk is slow" {
         "A WAL sync took more than a second, five in a row took more than half a second, or the checkpoint backlog exceeds 32 times `storage.checkpoint_bytes`."
