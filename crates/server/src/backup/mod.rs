@@ -16,6 +16,7 @@ pub mod restore;
 mod sources;
 mod store;
 mod tasks;
+pub mod uploader;
 mod verify;
 
 use std::sync::Arc;

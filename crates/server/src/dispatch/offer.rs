@@ -10,17 +10,11 @@ use engine::partition::command::ActivityKey;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
     /// The next turn of an instance, whichever that is when it is built.
-    Turn {
-        instance: InstanceId,
-    },
+    Turn { instance: InstanceId },
     /// One scheduled activity.
-    Activity {
-        key: ActivityKey,
-    },
+    Activity { key: ActivityKey },
     /// The next batch of an entity, whichever that is when it is built.
-    Batch {
-        entity: EntityId,
-    },
+    Batch { entity: EntityId },
 }
 
 impl Work {

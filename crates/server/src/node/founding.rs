@@ -3,15 +3,18 @@
 //! The table is renamed into place before the Raft log is created. A crash in between leaves a table at the founding
 //! position without a log, and the next start founds the group again: nothing was acknowledged yet.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use control::replicas::ReplicaSpec;
 use engine::catalog::backup::Origin;
 use engine::id::{HubId, Lineage, PartitionId};
+use replication::{Config, Group, LogId};
 use storage::GroupLog;
 
 use super::Node;
 use super::opening::tables_name;
+use crate::partition::core::Halt;
+use crate::partition::mutants;
 
 impl Node {
     /// The directory for table files that are being built from a backup.
@@ -31,6 +34,23 @@ pub fn founding_index(
     spec: &ReplicaSpec,
     log: Option<&GroupLog>,
 ) -> Option<u64> {
-    let is_due = spec.voters.contains(&spec.replica) && log.is_none_or(|log| log.state.is_none());
+    let has_no_log = log.is_none_or(|log| log.state.is_none()) || mutants::active("founded-at-every-start");
+    let is_due = spec.voters.contains(&spec.replica) && has_no_log;
     origin.cut.get(partition.0 as usize).filter(|_| is_due).map(|point| point.index + 1)
+}
+
+/// Opens the Raft group of a table that is at `applied`, or founds it if the replica has a [`founding_index`].
+pub fn open_group(
+    config: Config,
+    log: Option<GroupLog>,
+    (table, applied): (&Path, LogId),
+    founding: Option<u64>,
+) -> Result<Group, Halt> {
+    match founding {
+        None => Ok(Group::open(config, log, applied)?),
+        Some(index) if index == applied.index => Ok(Group::found(config, log.as_ref(), applied)?),
+        Some(_) => {
+            Err(Halt::Damaged(format!("{} is not the table that the restore staged", table.display())))
+        }
+    }
 }

@@ -18,7 +18,7 @@ use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
-use super::founding::founding_index;
+use super::founding::{founding_index, open_group};
 use super::{Hub, HubError, Member, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -301,14 +301,7 @@ impl Node {
         let group = match self.hearing.suspects.take(key) {
             // It is opened only once it is covered.
             Some(suspect) => Group::open_blank(config, suspect)?,
-            None if founding == Some(applied.index) => Group::found(config, log.as_ref(), applied)?,
-            None if founding.is_some() => {
-                return Err(Halt::Damaged(format!(
-                    "{} is not the table that the restore staged",
-                    path.display()
-                )));
-            }
-            None => Group::open(config, log, applied)?,
+            None => open_group(config, log, (&path, applied), founding)?,
         };
         Ok((group, tables))
     }

@@ -18,6 +18,7 @@ use super::budget::Share;
 use super::core::{Halt, Partition};
 use super::machine::Machine;
 use super::messages::{Outputs, Request, Ticket, Unavailable};
+use super::mutants;
 use super::proposing::refuse;
 
 /// Memory per retained entry besides its data.
@@ -128,7 +129,7 @@ impl Partition {
         if is_command(&header) {
             retained.last_command = id.index;
         }
-        if state.is_archiving() {
+        if state.is_archiving() && !(data.is_empty() && mutants::active("raft-entries-not-retained")) {
             let entry = LogEntry { term: id.term, data: data.clone() };
             retained.bytes += weight(&entry);
             retained.entries.push_back(entry);
@@ -178,7 +179,9 @@ impl Partition {
         outputs: &mut Outputs,
     ) -> Result<bool, Halt> {
         let Request::Partition(Command::Maintain(command)) = request else {
-            let is_refused = self.is_frozen() && request.raises().is_none();
+            let is_refused = self.is_frozen()
+                && request.raises().is_none()
+                && !mutants::active("frozen-leader-accepts-commands");
             if is_refused {
                 refuse(tickets, &Unavailable::Frozen, outputs);
             }

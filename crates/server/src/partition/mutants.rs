@@ -53,6 +53,11 @@ pub const ALL: &[&str] = &[
     "only-voter-listens-to-nobody",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
+    "founded-at-every-start",
+    "raft-entries-not-retained",
+    "unarchived-entries-compacted",
+    "frozen-leader-accepts-commands",
+    "new-leader-forgets-freeze",
 ];
 
 #[cfg(feature = "mutants")]

@@ -34,7 +34,9 @@ impl Partition {
             // and the tables have everything.
             self.rows = WorkingSet::new();
         }
-        self.feed(Input::Compact { upto: upto.min(self.first_retained() - 1) })?;
+        let archived =
+            if mutants::active("unarchived-entries-compacted") { upto } else { self.first_retained() - 1 };
+        self.feed(Input::Compact { upto: upto.min(archived) })?;
         Ok(())
     }
 

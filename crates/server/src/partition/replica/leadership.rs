@@ -147,7 +147,8 @@ impl Partition {
         self.last_at = self.last_at.max(meta.at);
         self.time.begin(self.last_at, self.node_time);
         let epoch = Epoch { lineage: self.lineage, lease: LeaseEpoch(meta.epoch.lease.0.max(1)), term };
-        self.leader.insert(Leader::begin(epoch)).is_frozen = self.has_committed_freeze();
+        self.leader.insert(Leader::begin(epoch)).is_frozen =
+            self.has_committed_freeze() && !mutants::active("new-leader-forgets-freeze");
         // What it heard before may be older than what the last leader has done, and would undo that.
         self.wanted_members = None;
         outputs.perform.push(Perform::Leading(epoch));
