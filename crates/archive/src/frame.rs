@@ -18,7 +18,8 @@ fn hash(path: &str, rest: &[u8]) -> blake3::Hash {
     blake3::Hasher::new().update(path.as_bytes()).update(&[0]).update(rest).finalize()
 }
 
-pub(crate) fn seal(path: &str, edition: u32, body: &[u8]) -> Bytes {
+/// Compresses and hashes the encoded object that will be stored at `path`.
+pub fn seal(path: &str, edition: u32, body: &[u8]) -> Bytes {
     let mut bytes = vec![0; HASH_BYTES];
     bytes.put_u32(FORMAT);
     bytes.put_u32(edition);
@@ -29,7 +30,8 @@ pub(crate) fn seal(path: &str, edition: u32, body: &[u8]) -> Bytes {
     bytes.into()
 }
 
-pub(crate) fn open<M: Message + Default>(path: &str, bytes: &[u8]) -> Result<M, Error> {
+/// Verifies and decodes the bytes that were read from `path`.
+pub fn open<M: Message + Default>(path: &str, bytes: &[u8]) -> Result<M, Error> {
     if bytes.len() < HEADER_BYTES || hash(path, &bytes[HASH_BYTES..]) != bytes[..HASH_BYTES] {
         return Err(Error::corrupt(path, "its checksum does not match; it was truncated, altered or moved"));
     }

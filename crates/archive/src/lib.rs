@@ -8,8 +8,9 @@
 #![deny(missing_docs)]
 
 mod error;
-mod frame;
+pub mod frame;
 mod layout;
+pub mod mutants;
 pub mod objects;
 mod partition_log;
 pub mod retention;

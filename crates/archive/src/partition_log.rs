@@ -9,7 +9,7 @@ use prost::Message;
 
 use crate::objects::{Head, Segment};
 use crate::writer::advance;
-use crate::{Archive, Error};
+use crate::{Archive, Error, mutants};
 
 /// What a cut needs to know about one archived entry.
 #[derive(Debug, Clone)]
@@ -176,7 +176,8 @@ impl PartitionLog {
 
     /// The newest snapshot from which the log leads to `position`.
     pub(crate) fn snapshot_for(&self, position: &Position) -> Option<u64> {
-        self.snapshots.iter().copied().rfind(|index| (position.run..=position.index).contains(index))
+        let run = if mutants::active("snapshot-before-gap-used") { 0 } else { position.run };
+        self.snapshots.iter().copied().rfind(|index| (run..=position.index).contains(index))
     }
 
     /// For each run that has a snapshot, oldest first: its first snapshot and the time through which it is complete.

@@ -9,7 +9,7 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 
 use crate::layout::parse_index;
-use crate::{Archive, Error, Timeline};
+use crate::{Archive, Error, Timeline, mutants};
 
 /// The pin of a reader that crashed expires after this.
 const PIN_LIFETIME: Duration = Duration::from_secs(48 * 60 * 60);
@@ -51,7 +51,7 @@ pub async fn prune(archive: &Archive, keep: Duration, now: Timestamp) -> Result<
     }
     archive.add_time("floors", cut.at).await?;
     let pins = archive.times("pins").await?;
-    if pins.iter().any(|(expires, _)| *expires > now) {
+    if pins.iter().any(|(expires, _)| *expires > now) && !mutants::active("pins-ignored") {
         return Ok(0);
     }
     let floors = archive.times("floors").await?;

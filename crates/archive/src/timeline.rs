@@ -11,7 +11,7 @@ use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 
 use crate::partition_log::{PartitionLog, Position, is_within};
-use crate::{Archive, Error, show_time};
+use crate::{Archive, Error, mutants, show_time};
 
 /// Partitions whose objects are listed concurrently.
 const LISTED_AT_ONCE: usize = 16;
@@ -113,7 +113,7 @@ impl Timeline {
         mut positions: Vec<Position>,
     ) -> Result<Option<Cut>, Error> {
         let mut retreat = Duration::ZERO;
-        loop {
+        while !mutants::active("cut-by-time-alone") {
             let bounds: Vec<u64> = positions.iter().map(|position| position.index).collect();
             let Some(ahead) = positions.iter().position(|it| !is_within(&it.depends, &bounds)) else { break };
             let log = &mut self.logs[ahead];

@@ -12,7 +12,7 @@ use storage::tables::snapshot::Rows;
 
 use crate::layout::parse_index;
 use crate::objects::{Head, LogEntry, Manifest, Page, Segment};
-use crate::{Archive, Error, frame};
+use crate::{Archive, Error, frame, mutants};
 
 /// A segment ends with the entry that brings it to this size.
 pub const SEGMENT_BYTES: usize = 4 << 20;
@@ -81,7 +81,9 @@ pub async fn append(
                 "{path} has entries that this replica has not committed yet"
             )));
         }
-        segment.entries = found;
+        if !mutants::active("existing-segment-taken-for-ours") {
+            segment.entries = found;
+        }
     }
     let (mut next, mut at) = (progress.clone(), progress.at.into());
     for entry in &segment.entries {

@@ -8,7 +8,7 @@ use sim::{Shape, marks};
 
 /// A run of at least this many partition seeds must reach every partition coverage mark.
 const SEEDS_FULL: u64 = 1_000;
-/// The same for cluster seeds and their marks.
+/// The same for cluster or backup seeds and their marks.
 const CLUSTERS_FULL: u64 = 200;
 
 /// Run deterministic simulations of Outlast
@@ -37,6 +37,9 @@ pub(crate) struct Arguments {
     /// Simulate whole clusters, including the catalog
     #[arg(long, conflicts_with = "voters")]
     clusters: bool,
+    /// Simulate backup and restore with a faulty object store
+    #[arg(long, conflicts_with_all = ["voters", "clusters"])]
+    backups: bool,
     /// Print the full trace to stdout
     #[arg(long)]
     pub(crate) trace: bool,
@@ -62,8 +65,13 @@ impl Arguments {
 
     /// The coverage marks that the run must reach. A short run, or one limited by `--voters`, has none.
     pub(crate) fn must_reach(&self) -> &'static [&'static str] {
-        let (full, marks) =
-            if self.clusters { (CLUSTERS_FULL, marks::WHOLE) } else { (SEEDS_FULL, marks::PARTITIONS) };
+        let (full, marks) = if self.clusters {
+            (CLUSTERS_FULL, marks::WHOLE)
+        } else if self.backups {
+            (CLUSTERS_FULL, marks::BACKUPS)
+        } else {
+            (SEEDS_FULL, marks::PARTITIONS)
+        };
         if self.seed_count() >= full && self.voters.is_none() { marks } else { &[] }
     }
 
@@ -79,6 +87,8 @@ impl Arguments {
     pub(crate) fn shapes<'a>(&'a self, default: &'a [Shape]) -> &'a [Shape] {
         if self.clusters {
             &[Shape::Cluster]
+        } else if self.backups {
+            &[Shape::Backup]
         } else {
             self.voters.as_ref().map_or(default, std::slice::from_ref)
         }

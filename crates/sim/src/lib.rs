@@ -1,6 +1,7 @@
 //! Deterministic simulation of Outlast: one seed, one run, one thread.
 //!
 //! - [`cluster`]: the world; [`control`]: what its nodes do about the catalog
+//! - `backup`: archivers, retention and restores around two worlds
 //! - [`faults`], [`workloads`]: what happens in it
 //! - [`program`], [`workers`]: the orchestrations and those who run them
 //! - [`checkers`], [`violation`]: what must hold; [`models`]: rules that runs are compared with
@@ -10,6 +11,7 @@
 //! Not here: the machines themselves. Engine, log, tables, groups and partition cores are the
 //! real ones; only threads, disks, clocks, networks and people are played.
 
+mod backup;
 pub mod checkers;
 pub mod cluster;
 pub mod control;

@@ -149,6 +149,30 @@ pub const WHOLE: &[&str] = &[
     "wrong clock corrected by the seeds'",
 ];
 
+/// Those of backup runs.
+pub const BACKUPS: &[&str] = &[
+    "leader elected while frozen",
+    "archive progress lost a race",
+    "deposed leader uploaded a segment",
+    "archive has a gap",
+    "late restore step accepted",
+    "late restore step refused",
+    "hub frozen and thawed",
+    "restore points on both sides of a gap",
+    "cut moved back for consistency",
+    "retention deleted objects",
+    "restored with messages in flight",
+    "founder crashed while opening its tables",
+    "restored with open orchestrations",
+    "hub restored under a new name",
+    "hub replaced",
+    "founder crashed during a restore",
+    "aborted replacement thawed its hub",
+    "restore moved to another founder",
+    "create-only put found an object",
+    "failed write took effect later",
+];
+
 impl Marks {
     /// A situation came up.
     pub fn reach(&mut self, mark: &'static str) {
@@ -158,7 +182,10 @@ impl Marks {
     /// A situation came up this often.
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
-            debug_assert!(PARTITIONS.contains(&mark) || WHOLE.contains(&mark), "mark {mark:?} is in a list");
+            debug_assert!(
+                [PARTITIONS, WHOLE, BACKUPS].iter().any(|list| list.contains(&mark)),
+                "mark {mark:?} is in a list"
+            );
             *self.0.entry(mark).or_default() += times;
         }
     }
@@ -178,6 +205,6 @@ impl Marks {
     /// A line for each, in the order of the lists.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
-        PARTITIONS.iter().chain(WHOLE).map(line).collect()
+        PARTITIONS.iter().chain(WHOLE).chain(BACKUPS).map(line).collect()
     }
 }

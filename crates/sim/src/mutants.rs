@@ -21,7 +21,13 @@ pub const PARTITIONS: &[Shape] = &[Shape::Voters(1), Shape::Voters(3)];
 impl Mutant {
     /// What finds it.
     pub fn shapes(&self) -> &'static [Shape] {
-        if CLUSTERS.contains(&self.name) { &[Shape::Cluster] } else { PARTITIONS }
+        if CLUSTERS.contains(&self.name) {
+            &[Shape::Cluster]
+        } else if self.of == "archive" || BACKUPS.contains(&self.name) {
+            &[Shape::Backup]
+        } else {
+            PARTITIONS
+        }
     }
 
     /// Each of these seeds once, beginning with the one that is known to find it.
@@ -45,6 +51,7 @@ pub fn all() -> Vec<Mutant> {
     let mut all = of("engine", engine::mutants::ALL);
     all.extend(of("storage", storage::mutants::ALL));
     all.extend(of("replication", replication::mutants::ALL));
+    all.extend(of("archive", archive::mutants::ALL));
     all.extend(of("control", control::mutants::ALL));
     all.extend(of("server", server::partition::mutants::ALL));
     all
@@ -132,6 +139,15 @@ const CLUSTERS: &[&str] = &[
     "node-lease-from-the-answer",
 ];
 
+/// Seeded bugs that need a backup run, besides those of the `archive` crate.
+const BACKUPS: &[&str] = &[
+    "founded-at-every-start",
+    "raft-entries-not-retained",
+    "unarchived-entries-compacted",
+    "frozen-leader-accepts-commands",
+    "new-leader-forgets-freeze",
+];
+
 /// Seeded bugs that sit in what is not simulated, such as routing, or what no run reaches: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "older-leader-comes-back",
@@ -153,6 +169,7 @@ pub fn set(mutant: Option<Mutant>) {
     let _known = engine::mutants::activate(of("engine"));
     storage::mutants::set(of("storage"));
     replication::mutants::set(of("replication"));
+    archive::mutants::set(of("archive"));
     control::mutants::set(of("control"));
     server::partition::mutants::set(of("server"));
 }

@@ -13,6 +13,7 @@ use server::partition::core::Partition;
 use server::partition::messages::Event;
 use server::partition::replica::{ASIDE_TICKS, Pace};
 
+use crate::backup;
 use crate::checkers;
 use crate::cluster::node::Node;
 use crate::cluster::process::Setup;
@@ -45,6 +46,8 @@ pub enum Shape {
     Voters(u64),
     /// A whole cluster with its catalog.
     Cluster,
+    /// A hub that is backed up and then restored.
+    Backup,
 }
 
 impl std::fmt::Display for Shape {
@@ -53,6 +56,7 @@ impl std::fmt::Display for Shape {
         match self {
             Self::Voters(voters) => write!(f, "--voters {voters}"),
             Self::Cluster => f.write_str("--clusters"),
+            Self::Backup => f.write_str("--backups"),
         }
     }
 }
@@ -109,13 +113,11 @@ pub fn run(options: Options) -> Result<Report, Box<Failure>> {
 }
 
 fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
-    let mut world = match options.shape {
-        Shape::Voters(voters) => partitions(options, voters),
-        Shape::Cluster => whole::world(options.seed, options.keep_trace),
-    };
-    let played = match options.shape {
-        Shape::Voters(_) => play(&mut world),
-        Shape::Cluster => whole::play(&mut world),
+    let play_in = |mut world: World, play: fn(&mut World) -> Result<(), Violation>| (play(&mut world), world);
+    let (played, mut world) = match options.shape {
+        Shape::Voters(voters) => play_in(partitions(options, voters), play),
+        Shape::Cluster => play_in(whole::world(options.seed, options.keep_trace), whole::play),
+        Shape::Backup => backup::play(options),
     };
     match played {
         Ok(()) => Ok(report(&world)),
@@ -137,6 +139,7 @@ fn partitions(options: Options, voters: u64) -> World {
         partitions: 2 + u32::from(options.seed.is_multiple_of(3)),
         sites: 0,
         witness: voters == 3 && options.seed % 8 == 7,
+        backup: None,
     };
     let nodes = usize::try_from(setup.nodes).unwrap_or(1);
     let plan = faults::plan(options.seed, nodes, setup.partitions, TROUBLE);
@@ -405,7 +408,7 @@ pub(crate) fn positions(world: &World) -> String {
 
 /// Every partition is led, has the members that it should have, and these are up and have committed
 /// the same.
-fn agreed(world: &World) -> bool {
+pub(crate) fn agreed(world: &World) -> bool {
     world.wanted.iter().all(|(partition, wanted)| {
         let core = |node: usize| {
             let process = world.nodes.get(node)?.process.as_ref()?;

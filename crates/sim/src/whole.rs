@@ -48,7 +48,7 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     let of = Of { nodes: usize::try_from(nodes).unwrap_or(3), sites, partitions };
     // Two sites with rows and a witness at the third: either may be lost.
     let witness = sites == 3 && seed % 4 == 3;
-    let mut setup = Setup { seed, voters: 3, nodes, partitions, sites, witness };
+    let mut setup = Setup { seed, voters: 3, nodes, partitions, sites, witness, backup: None };
     setup.voters = replicas(seed).min(setup.room_without(&[]));
     let plan = if halts_catalog(seed) { plan_without_catalog } else { plan };
     let mut world = World::new(setup, plan(seed, of, TROUBLE), keep_trace);

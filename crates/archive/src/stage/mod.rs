@@ -23,7 +23,7 @@ pub use entries::Entries;
 pub use table::StagedTable;
 
 use crate::objects::{Manifest, Page};
-use crate::{Archive, Error};
+use crate::{Archive, Error, mutants};
 
 /// Objects that are downloaded concurrently.
 const PREFETCH: usize = 4;
@@ -169,7 +169,8 @@ pub async fn found_hub(
     stage_hub(source, (disk, paths), meter, async |_, table| {
         let meta = table.view(view::meta)?;
         if meta.epoch.lease.0 >= adopted.lease {
-            (adopted.lease, adopted.app) = (meta.epoch.lease.0.saturating_add(1), meta.app);
+            let step = u64::from(!mutants::active("founding-lease-not-raised"));
+            (adopted.lease, adopted.app) = (meta.epoch.lease.0.saturating_add(step), meta.app);
         }
         Ok(())
     })

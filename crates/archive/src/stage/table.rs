@@ -14,7 +14,7 @@ use engine::rows::{Key, Needs, WorkingSet};
 use platform::Disk;
 use storage::tables::{Applied, Batch, Durability, Options, Tables};
 
-use crate::Error;
+use crate::{Error, mutants};
 
 /// Bytes of rows that are cached, and that are written between two checkpoints.
 const BATCH_BYTES: usize = 16 << 20;
@@ -71,7 +71,9 @@ impl StagedTable {
             }
             for (key, value) in self.rows.take_writes() {
                 self.changed_bytes += key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
-                self.unwritten.insert(key, value);
+                if value.is_some() || !mutants::active("staged-deletions-lost") {
+                    self.unwritten.insert(key, value);
+                }
             }
         }
         self.applied = id;
@@ -80,14 +82,17 @@ impl StagedTable {
 
     /// Appends the entry that starts a new lineage. Returns the state digest.
     pub(super) fn adopt(mut self, adopt: &AdoptLineage) -> Result<u64, Error> {
-        let id = LogId { term: self.applied.term.saturating_add(TERM_LEAP), index: self.applied.index + 1 };
+        let leap = if mutants::active("founding-term-not-raised") { 1 } else { TERM_LEAP };
+        let id = LogId { term: self.applied.term.saturating_add(leap), index: self.applied.index + 1 };
         // An empty learner rejects a leader whose term is further ahead.
         if u32::try_from(id.term).is_err() {
             return Err(Error::Inconsistent(format!("Raft term {} is too high for a new lineage", id.term)));
         }
         let (at, command) = (self.view(view::meta)?.at.into(), Some(Operation::Adopt(adopt.clone()).into()));
         self.replay(id, Some(&Entry { at, edition: BACKUP_SINCE, command }))?;
-        self.checkpoint()?;
+        if !mutants::active("adoption-not-stored") {
+            self.checkpoint()?;
+        }
         Ok(self.view(view::meta)?.digest)
     }
 

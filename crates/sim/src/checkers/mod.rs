@@ -72,9 +72,12 @@
 //! | NoSiteIsNeededOnTheWay   | `control::sites` |
 //! | ClusterSettles           | `control::settled` |
 //!
+//! The invariants of backup runs are in [`backup::Violation`].
+//!
 //! Not here: the runs. A checker is told what happened, reports, and changes nothing.
 
 pub mod ahead;
+pub mod backup;
 pub mod catalog;
 pub mod committed;
 pub mod corruption;
@@ -88,6 +91,7 @@ pub mod members;
 pub mod outcomes;
 pub mod owners;
 pub mod records;
+pub mod reference;
 pub mod results;
 pub mod serving;
 pub mod steps;
@@ -126,4 +130,6 @@ pub struct Checkers {
     pub histories: histories::Histories,
     /// How orchestrations end.
     pub outcomes: outcomes::Outcomes,
+    /// Each partition's committed log and its states. Empty except in backup runs.
+    pub references: Vec<reference::Reference>,
 }

@@ -38,6 +38,13 @@ pub struct Outcomes {
 }
 
 impl Outcomes {
+    /// The hub went back to an earlier state: only what clients have requested still counts.
+    pub fn on_restored(&mut self) {
+        for known in self.instances.values_mut() {
+            *known = Known { asked: std::mem::take(&mut known.asked), ..Known::default() };
+        }
+    }
+
     /// A start was confirmed.
     pub fn on_started(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().started = true;

@@ -33,6 +33,11 @@ impl Records {
         Self { logs: Model { groups }, limits, carried: BTreeMap::new() }
     }
 
+    /// A replica's log, including records that are not durable yet.
+    pub fn log(&self, key: &GroupKey) -> Option<&GroupLog> {
+        self.logs.groups.get(key)
+    }
+
     /// Rows of position `index` leave for a member.
     pub fn on_carried(&mut self, partition: PartitionId, leader: &Group, to: ReplicaId, index: u64) {
         self.carried.insert((partition, to), (leader.term(), index));

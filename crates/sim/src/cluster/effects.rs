@@ -66,8 +66,13 @@ impl World {
             Perform::Leading(_) if partition == CATALOG => {}
             Perform::Leading(_) => {
                 self.queue.push(self.now, SimEvent::TellWanted(life, partition));
-                self.begin_courier(life, partition);
-                self.begin_ticker(life, partition);
+                // A thaw starts a new leadership.
+                if self.resident(life, partition).is_some_and(|it| it.core.is_frozen()) {
+                    self.marks.reach("leader elected while frozen");
+                } else {
+                    self.begin_courier(life, partition);
+                    self.begin_ticker(life, partition);
+                }
             }
             Perform::OwnedBy(owner) => return self.owned_by(life, partition, &owner),
             Perform::ScheduleMoved(..) => self.schedule_moved(life, partition),
@@ -150,6 +155,9 @@ impl World {
             Err(halt) => return self.feed(*life, *partition, Event::from(&halt)),
         };
         let committed = resident.core.committed().index;
+        if let Some(reference) = self.checkers.references.get(partition.0 as usize) {
+            reference.on_work_item(committed)?;
+        }
         if let Work::Activity { key } = work {
             self.serves(*life, *partition, "an activity")?;
             let needed = self.setup.activities();

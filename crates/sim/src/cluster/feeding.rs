@@ -19,7 +19,7 @@ use server::partition::replica::{MembersWanted, Pace};
 
 use super::World;
 use super::node::{EPOCH_SECONDS, Node};
-use super::process::{CATALOG, Process, StartError};
+use super::process::{CATALOG, Process, StartError, key_of};
 use super::queue::{MS, ProcessId, SimEvent};
 use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
@@ -271,6 +271,10 @@ impl World {
         let outputs = std::mem::take(&mut resident.outputs);
         let records = outputs.log.iter().flat_map(|output| &output.records);
         process.records.on_records(partition, resident.core.group(), records)?;
+        if let Some(reference) = self.checkers.references.get_mut(partition.0 as usize) {
+            let log = process.records.log(&key_of(partition, resident.replica));
+            reference.on_settled(life, (log, resident.core.committed().index), &outputs.perform)?;
+        }
         if machine.disk.is_halted() {
             self.look_at_disk(life.node);
             return Ok(());

@@ -104,6 +104,8 @@ pub struct World {
     pub failed: Option<ProcessId>,
     /// What whoever runs the cluster was told last.
     pub operator: Option<Settled>,
+    /// Responses that the tasks of a backup run have not collected yet, by call.
+    pub responses: BTreeMap<u64, Settled>,
     /// The last hand-over that he has asked for.
     pub hand_over: Option<engine::catalog::Command>,
     /// Since when he waits to keep the hub off the node that one of its replicas is next sent to.
@@ -153,6 +155,7 @@ impl World {
             log_fails: None,
             failed: None,
             operator: None,
+            responses: BTreeMap::new(),
             hand_over: None,
             bars_next: None,
             catalog_mute_until: 0,

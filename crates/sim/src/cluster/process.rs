@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use control::repair::ReplicaFault;
 use control::replicas::ReplicaSpec;
+use engine::catalog::backup::Origin;
 use engine::id::{Epoch, HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::effect::Durability;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Limits, ReplicaId, SyncLevel};
 use server::dispatch::Work;
 use server::node::cluster::corrupt_replicas::CorruptReplicas;
+use server::node::founding::{founding_index, open_group};
 use server::node::{meet_damage, take_replaced};
 use server::partition::budget::Budget;
 use server::partition::clock::{AgreedTime, StampClock};
@@ -62,6 +64,17 @@ pub struct Setup {
     pub sites: u64,
     /// The last of the first voters, or the last site, is a witness.
     pub witness: bool,
+    /// Set in backup runs.
+    pub backup: Option<BackupSetup>,
+}
+
+/// What a backup run adds to a [`Setup`].
+#[derive(Debug, Clone)]
+pub struct BackupSetup {
+    /// Bytes of unarchived entries that a replica retains before it leaves a gap.
+    pub unarchived_bytes: usize,
+    /// Set if the hub was restored. The first node is its founder.
+    pub origin: Option<Origin>,
 }
 
 impl Setup {
@@ -468,7 +481,12 @@ impl Process {
     ) -> Result<(), StartError> {
         let key = key_of(partition, seated.replica.0);
         let log = self.recovered.remove(&key);
-        let compacted = log.as_ref().map_or(0, |log| Group::compacted(log).index);
+        let origin = setup.backup.as_ref().and_then(|backup| backup.origin.as_ref());
+        let founding = origin.and_then(|origin| founding_index((origin, partition), seated, log.as_ref()));
+        if founding.is_some() {
+            snapshot::install(disk, &staged_path(partition), &tables_path(partition))?;
+        }
+        let compacted = founding.unwrap_or_else(|| log.as_ref().map_or(0, |log| Group::compacted(log).index));
         let (disk, path) = (Arc::new(disk.clone()), tables_path(partition));
         let tables = Arc::new(snapshot::open(disk, &path, compacted, tables_options())?);
         let applied = tables.applied()?;
@@ -476,17 +494,16 @@ impl Process {
         let config = group_config(setup, key, seated.voters.clone());
         let config = Config { may_have_company: seated.may_have_company, ..config };
         let group = match self.suspects.take(key) {
-            Some(suspect) => Group::open_blank(config, suspect),
-            None => Group::open(config, log, applied),
+            Some(suspect) => Group::open_blank(config, suspect).map_err(Halt::from)?,
+            None => open_group(config, log, (&path, applied), founding)?,
         };
-        let group = group.map_err(Halt::from)?;
         let machine = match partition {
             CATALOG => Machine::Catalog,
             id => Machine::Partition { id, of: setup.partitions },
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
         let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
-        let parts = Parts { machine, group, tables, lineage: LINEAGE, tuning };
+        let parts = Parts { machine, group, tables, lineage: Origin::lineage_of(origin), tuning };
         let core = Partition::open(parts)?;
         self.residents.insert(partition, HostedReplica::new(core, seated));
         Ok(())
@@ -570,7 +587,12 @@ pub(crate) fn tables_path(partition: PartitionId) -> PathBuf {
     PathBuf::from(format!("/data/partition-{}.redb", partition.0))
 }
 
-pub(super) fn tables_options() -> storage::tables::Options {
+/// Where a restore builds that file.
+pub(crate) fn staged_path(partition: PartitionId) -> PathBuf {
+    PathBuf::from(format!("/data/staging/partition-{}.redb", partition.0))
+}
+
+pub(crate) fn tables_options() -> storage::tables::Options {
     storage::tables::Options { cache_bytes: 64 << 10, free_bytes_min: 16 << 10, ..Default::default() }
 }
 
@@ -589,6 +611,7 @@ fn tuning(setup: &Setup) -> Tuning {
     Tuning {
         working_set: Budget::new(4 << 10),
         changes: Budget::new(checkpoint_bytes),
+        unarchived: Budget::new(setup.backup.as_ref().map_or(0, |backup| backup.unarchived_bytes)),
         backpressure: if is_slow { tight } else { Backpressure::default() },
         checkpoint_age: Duration::from_millis(age_ms),
         termination_wait: Duration::from_millis(300),

@@ -53,6 +53,8 @@ pub enum Asker {
     Operator,
     /// Somebody who only wants to see whether there is an answer.
     Onlooker,
+    /// A task of a backup run, by the number of its call.
+    Task(u64),
 }
 
 /// A hand-out of work; `generation` tells it from an earlier one of the same work.

@@ -46,6 +46,7 @@ impl World {
             | Asker::Ticker
             | Asker::Node(..)
             | Asker::Operator
+            | Asker::Task(_)
             | Asker::Onlooker => Some(resident.ticket(asker)),
         };
         let barred = self.barred_by(life, &request);
@@ -120,6 +121,10 @@ impl World {
             (Some(Asker::AuxiliaryOp(call)), settled) => self.errand_heard(call, settled),
             (Some(Asker::Node(asking, call)), settled) => {
                 self.tell_node((life, partition), (asking, call), settled)
+            }
+            (Some(Asker::Task(call)), settled) => {
+                self.responses.insert(call, settled);
+                Ok(())
             }
             (Some(Asker::Operator), settled) => {
                 self.operator = Some(settled);

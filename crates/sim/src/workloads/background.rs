@@ -18,7 +18,7 @@ const SEEDS: u64 = 7;
 impl World {
     /// Lets it begin, on some seeds.
     pub(crate) fn begin_bustle(&mut self) {
-        if self.setup.seed % SEEDS == 2 {
+        if self.setup.seed % SEEDS == 2 && self.setup.backup.is_none() {
             self.queue.push(self.now + EVERY, SimEvent::Bustle);
         }
     }

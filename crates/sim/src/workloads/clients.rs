@@ -126,6 +126,12 @@ impl Clients {
         self.clients.iter().map(|client| (client.script.instance.clone(), client.partition)).collect()
     }
 
+    /// Every client repeats its script with the same request ids, as after a restore.
+    pub fn start_over(&mut self) {
+        self.look_again(false);
+        self.clients.iter_mut().for_each(|client| (client.at, client.tries) = (0, 0));
+    }
+
     /// All orchestrations are to be looked at once more; `purging`: and every other one removed.
     pub fn look_again(&mut self, purging: bool) {
         self.purging = purging;

@@ -91,10 +91,16 @@ pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
     let mut events: Vec<Events> = vec![BTreeMap::new(); names.len()];
     let ends_early: Vec<bool> = names.iter().map(|_| random.chance(120)).collect();
     use_ledgers(seed, setup, &mut programs, &ends_early);
-    send_one(&random, &names, (&mut programs, &mut events), &ends_early);
+    // A cut does not preserve an order that passes through clients.
+    if setup.backup.is_none() {
+        send_one(&random, &names, (&mut programs, &mut events), &ends_early);
+    }
     let drawn = names.iter().zip(programs).zip(events).zip(ends_early);
     let scripts =
         drawn.map(|(((name, words), events), early)| script(&random, name, &words, (events, early)));
+    // After a restore, only a request id identifies a start that is repeated.
+    let scripts = scripts
+        .map(|it| Script { known_by_execution: it.known_by_execution && setup.backup.is_none(), ..it });
     scripts.chain(ledgers(seed)).collect()
 }
 

@@ -50,6 +50,7 @@ enum AuxiliaryOp {
 impl AuxiliaryOp {
     fn of(setup: &Setup) -> &'static [Self] {
         match (setup.seed % SEEDS, setup.sites) {
+            _ if setup.backup.is_some() => &[],
             (1, 0) => &[Self::Upgrade],
             (3, 0) => &[Self::Singletons],
             (3, _) => &[Self::Reports, Self::News],

@@ -1,0 +1,127 @@
+//! The real catalog state machine, unreplicated, behind a link that delays commands and loses replies.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use engine::catalog::backup::{RestoreJob, RestoreStage, backups};
+use engine::catalog::{self, Command, CreateHub, Effect, Entry, Placed, RaiseEdition, RegisterNode, Reply};
+use engine::id::{HubId, LogId};
+use engine::rows::WorkingSet;
+
+use super::tasks::{Run, until};
+use crate::checkers::backup::Violation::{FencesRise, RestoreEndsInOneLineage};
+use crate::checkers::reference::{LOADED, all_rows};
+use crate::cluster::process::HUB;
+use crate::cluster::queue::{MS, Micros};
+use crate::violation::Violation;
+
+pub(super) const SOURCE: &str = "source";
+/// The ids of the nodes that can stage a restore.
+pub(super) const FOUNDERS: [u64; 2] = [1, 2];
+
+pub(super) struct Catalog<'a> {
+    run: &'a Run,
+    rows: RefCell<WorkingSet>,
+    /// Commands whose senders have given up, by arrival time and number.
+    late: RefCell<BTreeMap<(Micros, u64), Command>>,
+}
+
+pub(super) fn definition(name: &str, partitions: u32) -> CreateHub {
+    let placements = vec![Placed { nodes: FOUNDERS.to_vec() }; partitions as usize];
+    let key = vec![7; catalog::HUB_KEY_BYTES].into();
+    CreateHub { name: name.to_owned(), partitions, key, placements, ..CreateHub::default() }
+}
+
+impl<'a> Catalog<'a> {
+    /// A catalog with the founders and the source hub.
+    pub(super) fn new(run: &'a Run) -> Result<Self, Violation> {
+        let catalog = Self { run, rows: RefCell::new(all_rows(Vec::new())), late: RefCell::default() };
+        let nodes = FOUNDERS.map(|id| {
+            Command::RegisterNode(RegisterNode {
+                name: format!("node-{id}"),
+                address: format!("node-{id}:7000"),
+                fault_domain: format!("/site-0/rack-{id}"),
+                site: "site-0".to_owned(),
+                join: format!("node-{id} joins a cluster").into(),
+                ..RegisterNode::default()
+            })
+        });
+        let raise = Command::RaiseEdition(RaiseEdition { to: catalog::EDITION, nodes: FOUNDERS.to_vec() });
+        for command in
+            nodes.into_iter().chain([raise, Command::CreateHub(definition(SOURCE, run.archive.partitions))])
+        {
+            catalog.must_apply(command)?;
+        }
+        Ok(catalog)
+    }
+
+    /// The newest restore.
+    pub(super) fn job(&self) -> Option<RestoreJob> {
+        backups(&self.rows.borrow()).expect(LOADED).restores.pop()
+    }
+
+    pub(super) fn must_apply(&self, command: Command) -> Result<(), Violation> {
+        RestoreEndsInOneLineage
+            .require(self.apply(command)?, || "the catalog refused a valid command".to_owned())
+    }
+
+    /// Returns whether the sender learns that the command was accepted.
+    pub(super) async fn send(&self, command: Command) -> Result<bool, Violation> {
+        let run = self.run;
+        run.pause(3 * MS).await;
+        if run.random.chance(200) {
+            self.late
+                .borrow_mut()
+                .insert((run.now() + run.random.below(80 * MS), run.next_number()), command);
+            return Ok(false);
+        }
+        self.apply(command)
+    }
+
+    pub(super) async fn deliver_late_commands(&self) -> Result<(), Violation> {
+        let due =
+            || Some(self.late.borrow_mut().first_entry().filter(|it| it.key().0 <= self.run.now())?.remove());
+        loop {
+            let is_accepted = self.apply(until(due).await)?;
+            self.run.reach_if("late restore step accepted", is_accepted);
+            self.run.reach_if("late restore step refused", !is_accepted);
+        }
+    }
+
+    fn apply(&self, command: Command) -> Result<bool, Violation> {
+        let id = LogId { term: 1, index: self.run.next_number() + 1 };
+        let entry = Entry { at: self.run.time().into(), command: Some(command) };
+        let effects = catalog::apply(&mut self.rows.borrow_mut(), id, &entry);
+        let refusal = effects.iter().find(|effect| matches!(effect, Effect::Reply(Reply::Refused(_))));
+        self.run.trace(format_args!("catalog {:?}: refusal {refusal:?}", entry.command));
+        // These checks include that replica ids never repeat.
+        let copy =
+            all_rows(self.rows.borrow().iter().map(|(key, value)| (key.clone(), value.clone())).collect());
+        self.run.world().checkers.catalog.on_applied(id, copy)?;
+        self.restore_ends_in_one_lineage()?;
+        Ok(refusal.is_none())
+    }
+
+    /// The target name leads to the new hub exactly when the job is done, and a replaced hub is kept and frozen.
+    pub(super) fn restore_ends_in_one_lineage(&self) -> Result<(), Violation> {
+        let (Some(job), rows) = (self.job(), self.rows.borrow()) else { return Ok(()) };
+        let id_of = |name: &str| catalog::hub(&rows, name).expect(LOADED).map_or(0, |hub| hub.id.0);
+        let (is_done, named) = (job.stage() == RestoreStage::Done, id_of(&job.hub.name));
+        RestoreEndsInOneLineage.require(named == if is_done { job.id } else { job.replaces }, || {
+            format!("hub {named} has the name of {job:?}")
+        })?;
+        if !is_done || job.replaces == 0 {
+            return RestoreEndsInOneLineage
+                .require(id_of(SOURCE) == HUB.0, || "the source is gone".to_owned());
+        }
+        let references = &self.run.world().checkers.references;
+        let is_frozen =
+            references.iter().all(|it| it.last().1.maintenance.freezes.contains(&job.freeze_reason()));
+        RestoreEndsInOneLineage.require(is_frozen && id_of(&job.replaced_name()) == HUB.0, || {
+            format!("the replaced hub is running or gone: {job:?}")
+        })?;
+        let [old, new] =
+            [HUB, HubId(job.id)].map(|hub| catalog::lease(&rows, hub).expect(LOADED).map(|it| it.epoch));
+        FencesRise.require(new > old, || format!("lease epoch {new:?} replaces {old:?}"))
+    }
+}
