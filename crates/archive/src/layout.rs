@@ -19,7 +19,7 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
 
-use crate::objects::{CatalogSnapshot, Claim, Descriptor, Verification};
+use crate::objects::{CatalogSnapshot, Claim, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
 /// Catalog snapshots that are kept per cluster.
@@ -173,6 +173,14 @@ impl Archive {
 
     pub(crate) fn page_path(&self, partition: u32, name: &str) -> String {
         self.partition_path(partition, &format!("pages/{name}"))
+    }
+
+    /// A corrupt head counts as none, which only shortens the range of restore points.
+    pub(crate) async fn head(&self, partition: u32) -> Result<Option<Head>, Error> {
+        match self.bucket.find(&self.partition_path(partition, "head")).await {
+            Err(Error::Corrupt { .. }) => Ok(None),
+            found => found,
+        }
     }
 
     /// The times stored in a folder of markers, with their paths, earliest first.

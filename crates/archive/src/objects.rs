@@ -100,6 +100,9 @@ pub struct Segment {
     /// At least one.
     #[prost(message, repeated, tag = "4")]
     pub entries: Vec<LogEntry>,
+    /// In the first segment after a gap: the head that the new run is about to replace.
+    #[prost(message, optional, tag = "5")]
+    pub previous_head: Option<Head>,
 }
 
 /// Completes a snapshot. It is written after its pages and named by the snapshot's log index.

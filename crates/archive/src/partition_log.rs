@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::partition::maintenance::EntryHeader;
 use engine::time::Timestamp;
@@ -60,21 +61,27 @@ pub(crate) struct PartitionLog {
     /// Index of each snapshot, ascending.
     pub(crate) snapshots: Vec<u64>,
     head: Option<Head>,
+    /// The last heads of earlier runs, from the segments that were fetched.
+    previous_heads: Vec<Head>,
     outlines: BTreeMap<u64, Arc<Outline>>,
 }
 
 impl PartitionLog {
     pub(crate) async fn load(archive: &Archive, partition: u32) -> Result<Self, Error> {
         let (bucket, path) = (&archive.bucket, |name| archive.partition_path(partition, name));
-        // The head is read first, so that the listing contains every segment that it names. A corrupt head only
-        // shortens the range of restore points.
-        let head = match bucket.find(&path("head")).await {
-            Err(Error::Corrupt { .. }) => None,
-            head => head?,
-        };
+        // The head is read first, so that the listing contains every segment that it names.
+        let head = archive.head(partition).await?;
         let segments = bucket.list_indexes(&path("log")).await?.into_keys().collect();
         let snapshots = bucket.list_indexes(&path("snapshots")).await?.into_keys().collect();
-        Ok(Self { archive: archive.clone(), partition, segments, snapshots, head, outlines: BTreeMap::new() })
+        Ok(Self {
+            archive: archive.clone(),
+            partition,
+            segments,
+            snapshots,
+            head,
+            previous_heads: Vec::new(),
+            outlines: BTreeMap::new(),
+        })
     }
 
     async fn outline(&mut self, first: u64) -> Result<Arc<Outline>, Error> {
@@ -82,13 +89,15 @@ impl PartitionLog {
             return Ok(Arc::clone(outline));
         }
         let path = self.archive.segment_path(self.partition, first);
-        let (Segment { run, at, depends, entries }, _) = self.archive.bucket.read(&path).await?;
+        let (Segment { run, at, depends, entries, previous_head }, _) =
+            self.archive.bucket.read(&path).await?;
         if entries.is_empty()
             || !(1..=first).contains(&run)
             || depends.len() != self.archive.partitions as usize
         {
             return Err(Error::corrupt(&path, "its header does not fit the archive"));
         }
+        self.previous_heads.extend(previous_head);
         let mut at = at.into();
         let mut outline =
             Outline { before: Position { index: first - 1, run, at, depends }, entries: Vec::new() };
@@ -110,9 +119,23 @@ impl PartitionLog {
 
     /// The time through which the archive is complete if its run ends at `end`.
     pub(crate) fn through(&self, end: &Position) -> Timestamp {
-        self.head
-            .filter(|head| head.index == end.index)
-            .map_or(end.at, |head| end.at.max(head.through.into()))
+        let heads = self.head.iter().chain(&self.previous_heads);
+        heads
+            .filter(|head| (end.run..=end.index).contains(&head.index))
+            .fold(end.at, |at, head| at.max(head.through.into()))
+    }
+
+    /// The last time that [`Self::at_time`] resolves to the run that ends at `end`.
+    async fn last_time(&mut self, end: &Position) -> Result<Timestamp, Error> {
+        let Some(&next) = self.segments.iter().find(|first| **first > end.index) else {
+            return Ok(self.through(end));
+        };
+        match self.outline(next).await {
+            // The next run may start at the same time, or earlier if its leader's clock is behind.
+            Ok(next) => Ok(self.through(end).min(next.before.at.minus(Duration::from_nanos(1)))),
+            Err(error) if error.is_damage() => Ok(self.through(end)),
+            Err(error) => Err(error),
+        }
     }
 
     /// Fails if the head shows that segments after `end` once existed.
@@ -189,7 +212,7 @@ impl PartitionLog {
                 // Retention may have deleted the start since the listing.
                 match self.at_or_before(snapshot).await {
                     Ok(Some(start)) if start.index == snapshot => {
-                        spans.push((start, self.through(&end)));
+                        spans.push((start, self.last_time(&end).await?));
                         break;
                     }
                     Err(error) if !error.is_damage() => return Err(error),

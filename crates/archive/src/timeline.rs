@@ -4,6 +4,7 @@
 //! messages therefore names its author's committed index. A cut starts at each partition's last entry at or before the
 //! requested time, and moves back until no entry in it depends on one outside it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::catalog::backup::CutPoint;
@@ -39,6 +40,7 @@ pub struct RestoreRange {
 /// The restore points of an archive, as of one listing.
 #[derive(Debug)]
 pub struct Timeline {
+    archive: Archive,
     pub(crate) logs: Vec<PartitionLog>,
     /// Retention may delete whatever earlier cuts need.
     floor: Option<Timestamp>,
@@ -58,7 +60,7 @@ impl Timeline {
         let floor = archive.times("floors").await?.last().map(|(time, _)| *time);
         let ceiling =
             archive.times("forks").await?.first().map(|(time, _)| time.minus(Duration::from_millis(1)));
-        Ok(Self { logs, floor, ceiling })
+        Ok(Self { archive: archive.clone(), logs, floor, ceiling })
     }
 
     /// The cut at a time, or the newest one.
@@ -131,6 +133,19 @@ impl Timeline {
 
     /// The intervals that can be restored, oldest first. The times between them are gaps.
     pub async fn ranges(&mut self) -> Result<Vec<RestoreRange>, Error> {
+        let mut missing = BTreeSet::new();
+        loop {
+            match self.listed_ranges().await {
+                // Retention has deleted it since the listing. A pin does not stop a pruner that has already started.
+                Err(Error::Missing(path)) if missing.insert(path.clone()) => {
+                    *self = Self::load(&self.archive).await?
+                }
+                ranges => return ranges,
+            }
+        }
+    }
+
+    async fn listed_ranges(&mut self) -> Result<Vec<RestoreRange>, Error> {
         let mut spans = Vec::new();
         for log in &mut self.logs {
             spans.push(log.spans().await?);

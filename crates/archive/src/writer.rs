@@ -69,10 +69,20 @@ pub async fn append(
     entries: Vec<LogEntry>,
 ) -> Result<ArchiveProgress, Error> {
     let path = archive.segment_path(partition, progress.upto + 1);
-    let mut segment =
-        Segment { run: progress.run, at: progress.at, depends: progress.depends.clone(), entries };
+    let follows_gap = progress.gaps > 0 && progress.upto < progress.run;
+    let previous_head = if follows_gap { archive.head(partition).await? } else { None };
+    let mut segment = Segment {
+        run: progress.run,
+        at: progress.at,
+        depends: progress.depends.clone(),
+        entries,
+        previous_head,
+    };
     if !archive.bucket.create(&path, &segment).await? {
         let found = archive.bucket.read::<Segment>(&path).await?.0.entries;
+        if found.is_empty() {
+            return Err(Error::corrupt(&path, "it has no entries"));
+        }
         if found.iter().zip(&segment.entries).any(|(theirs, ours)| theirs != ours) {
             return Err(Error::Forked(path));
         }

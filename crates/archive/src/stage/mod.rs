@@ -98,7 +98,14 @@ impl<'a> Source<'a> {
             manifest.pages.iter().map(|name| archive.page_path(*partition, name)).collect();
         let reads: Vec<_> = paths.iter().map(|path| archive.bucket.read::<Page>(path)).collect();
         let (mut pages, mut digest) = (stream::iter(reads).buffered(PREFETCH), 0_u64);
+        let mismatch =
+            |why: String| Error::corrupt(&archive.manifest_path(*partition, self.point.snapshot), why);
+        let mut last_key = None;
         while let Some((page, bytes)) = pages.next().await.transpose()? {
+            if !last_key.iter().chain(&page.keys).is_sorted_by(|one, next| one < next) {
+                return Err(mismatch("the rows of its pages are out of order".to_owned()));
+            }
+            last_key = page.keys.last().cloned().or(last_key);
             let rows: Vec<_> = page.keys.into_iter().zip(page.values).collect();
             for (key, value) in rows.iter().filter(|(key, _)| maintenance::is_in_digest(key)) {
                 digest = digest.wrapping_add(row_digest(&Key::from_bytes(key.clone()), value));
@@ -107,7 +114,10 @@ impl<'a> Source<'a> {
             self.meter.advance(bytes);
         }
         let applied = Applied { index: self.point.snapshot, term: manifest.term, ..Applied::default() };
-        drop(file.finish(applied, snapshot::Totals { rows: manifest.rows, digest: manifest.checksum })?);
+        match file.finish(applied, snapshot::Totals { rows: manifest.rows, digest: manifest.checksum }) {
+            Err(storage::Error::CorruptTable { why, .. }) => return Err(mismatch(why)),
+            finished => drop(finished?),
+        }
         snapshot::adopt(&**disk, path)?;
         Ok(digest)
     }
