@@ -1,0 +1,10 @@
+//! The archive's writer and reader against a store in memory. Crashes and races are the simulator's job.
+
+#![cfg(test)]
+
+mod damage;
+mod formats;
+mod fuzz;
+mod restore_points;
+mod support;
+mod writers;
