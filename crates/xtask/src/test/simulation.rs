@@ -15,10 +15,11 @@ use super::tally::Tally;
 use crate::process::program;
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
-const PARTS: [(&str, &str); 3] = [
+const PARTS: [(&str, &str); 4] = [
     ("partition seeds", "--seeds 1000 --cover-within 4000"),
     ("seeded bugs", "--mutants --seeds 2000"),
     ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
+    ("backup seeds", "--backups --seeds 200 --cover-within 4000"),
 ];
 const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
 /// A part that hangs is ended after this, far over what it needs beside the other sections.
