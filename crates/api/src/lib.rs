@@ -30,6 +30,7 @@ mod problem;
 mod schedules;
 mod singletons;
 mod specification;
+mod upgrade;
 
 pub use access::*;
 pub use backup::*;
@@ -47,6 +48,7 @@ pub use problem::*;
 pub use schedules::*;
 pub use singletons::*;
 pub use specification::*;
+pub use upgrade::*;
 
 /// The value of the `schema` field in responses.
 pub const SCHEMA: u32 = 1;
@@ -68,6 +70,7 @@ pub fn operations() -> Vec<Operation> {
         schedules::operations(),
         singletons::operations(),
         specification::operations(),
+        upgrade::operations(),
     ]
     .concat()
 }

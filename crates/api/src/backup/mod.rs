@@ -4,13 +4,24 @@
 //! relative time such as `10m ago`, which the server resolves with the cluster's clock.
 
 mod config;
+mod instances;
+mod replay;
 mod restores;
 mod tasks;
 
 pub use config::*;
+pub use instances::*;
+pub use replay::*;
 pub use restores::*;
 pub use tasks::*;
 
 pub(crate) fn operations() -> Vec<crate::Operation> {
-    [config::operations(), restores::operations(), tasks::operations()].concat()
+    [
+        config::operations(),
+        instances::operations(),
+        replay::operations(),
+        restores::operations(),
+        tasks::operations(),
+    ]
+    .concat()
 }

@@ -96,6 +96,12 @@ pub struct BackupTaskResult {
     /// A restore that can be started with the task's ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<RestorePlan>,
+    /// The preview or receipt of an instance restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<crate::InstanceRestore>,
+    /// The preview or receipt of a replay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<crate::ReplayReceipt>,
 }
 
 /// A state of a task hub that is consistent across its partitions.

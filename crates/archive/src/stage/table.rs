@@ -8,6 +8,7 @@ use bytes::Bytes;
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::id::LogId;
 use engine::partition::command::{Command, Entry};
+use engine::partition::effect::Effects;
 use engine::partition::maintenance::{AdoptLineage, Maintain, Operation};
 use engine::partition::{try_apply, view};
 use engine::rows::{Key, Needs, WorkingSet};
@@ -56,7 +57,9 @@ impl StagedTable {
         }
     }
 
-    pub(super) fn replay(&mut self, id: LogId, entry: Option<&Entry>) -> Result<(), Error> {
+    /// Applies the next entry. Its effects are returned for inspection and must not be performed.
+    pub fn replay(&mut self, id: LogId, entry: Option<&Entry>) -> Result<Effects, Error> {
+        let mut effects = Effects::none();
         if let Some(entry) = entry {
             if let Some(Command::Maintain(Maintain { digest: Some(live), .. })) = &entry.command
                 && self.view(view::meta)?.digest != *live
@@ -66,9 +69,12 @@ impl StagedTable {
                 )));
             }
             self.bound_memory()?;
-            while let Err(needs) = try_apply(&mut self.rows, id, entry) {
-                self.load(&needs)?;
-            }
+            effects = loop {
+                match try_apply(&mut self.rows, id, entry) {
+                    Ok(effects) => break effects,
+                    Err(needs) => self.load(&needs)?,
+                }
+            };
             for (key, value) in self.rows.take_writes() {
                 self.changed_bytes += key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
                 if value.is_some() || !mutants::active("staged-deletions-lost") {
@@ -77,7 +83,7 @@ impl StagedTable {
             }
         }
         self.applied = id;
-        Ok(())
+        Ok(effects)
     }
 
     /// Appends the entry that starts a new lineage. Returns the state digest.

@@ -35,6 +35,7 @@ mod stale_reads;
 mod status;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod waiting;
 
 use std::fmt;

@@ -17,7 +17,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
     backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
-    lease, node, partition, schedule, serve, status,
+    lease, node, partition, schedule, serve, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -122,6 +122,9 @@ pub(crate) enum Command {
     /// Show cluster health, and submit health reports
     #[command(subcommand)]
     Health(health::Health),
+    /// Hold or finalize an upgrade of the cluster version
+    #[command(subcommand)]
+    Upgrade(upgrade::Upgrade),
     /// Create, configure, restore and delete task hubs
     #[command(subcommand)]
     Hub(hub::Hub),

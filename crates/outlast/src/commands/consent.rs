@@ -18,6 +18,11 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
+    /// Whether `--yes` was passed, so that no preview is needed.
+    pub(crate) fn is_given(self) -> bool {
+        self.yes
+    }
+
     pub(crate) fn check(self, what: &str) -> Result<(), Failed> {
         if self.yes || (std::io::stdin().is_terminal() && asked(what)) {
             return Ok(());

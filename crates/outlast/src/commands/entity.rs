@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::batch::{self, CHANGED, Outcome};
 use super::consent::Consent;
 use super::instance::queue::Queue;
+use super::instance::restore::Restore;
 use super::instance::value;
 use super::pages::{self, at_least_one};
 use crate::cli::{Form, Global};
@@ -43,6 +44,8 @@ pub(crate) enum Entity {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Restore the state of an entity from the backup
+    Restore(Restore),
 }
 
 /// Arguments of `outlast entity list`.
@@ -139,6 +142,7 @@ impl Entity {
         let hub = &global.hub;
         match self {
             Self::List(list) => list.run(global).await,
+            Self::Restore(restore) => restore.run(global).await,
             Self::Show { id } => {
                 output::show(&Client::of(global).send(api::show_entity(hub, &id)).await?, FIELDS, global)
             }

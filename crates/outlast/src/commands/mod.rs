@@ -28,6 +28,7 @@ mod restore;
 pub(crate) mod schedule;
 pub(crate) mod serve;
 pub(crate) mod status;
+pub(crate) mod upgrade;
 
 use std::future::Future;
 
@@ -45,6 +46,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Serve(serve) => serve.run(global),
         Command::Demo(demo) => demo.run(global),
         Command::Status(status) => ask(status.run(global)),
+        Command::Upgrade(upgrade) => ask(upgrade.run(global)),
         Command::Health(health) => ask(health.run(global)),
         Command::Hub(hub) => ask(hub.run(global)),
         Command::Instance(instance) => ask(instance.run(global)),

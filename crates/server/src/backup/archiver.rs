@@ -16,6 +16,7 @@ use engine::time::Timestamp;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::events::FeedReporter;
 use super::uploader::{Host, Uploader};
 use super::{BackupError, BackupService, off_runtime};
 use crate::node::{Hub, for_each_leadership};
@@ -68,6 +69,7 @@ impl Leader {
     async fn report_regularly(&self) {
         let (node, hub, partition) = (&self.service.node, self.hub.name(), self.partition.0);
         let (config, reporter) = (&node.config().backup, node.metrics().backups.reporter(hub));
+        let mut feed = FeedReporter::of_archiver(self.partition);
         loop {
             if let Ok(status) = self.local_status().await {
                 let problem = problem(&status, self.service.now(), config.rpo_warning);
@@ -79,6 +81,7 @@ impl Leader {
                         None => tracing::info!(hub, partition, "backup has caught up"),
                     }
                 }
+                feed.report(node, &self.hub, problem).await;
             }
             tokio::time::sleep(config.interval.min(Duration::from_secs(1))).await;
         }

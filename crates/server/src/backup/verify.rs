@@ -10,6 +10,7 @@ use engine::catalog::HubView;
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::partition::view;
 
+use super::events::FeedReporter;
 use super::{BackupError, BackupService, RestorePoint, Selector};
 use crate::observe::codes;
 
@@ -76,6 +77,7 @@ impl BackupService {
     }
 
     pub(super) async fn verify_regularly(&self) {
+        let mut feeds = BTreeMap::new();
         let (mut verifications, mut failures, mut pruned) =
             (self.verifications.subscribe(), BTreeMap::new(), BTreeMap::new());
         loop {
@@ -86,8 +88,20 @@ impl BackupService {
             };
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
             failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
+            feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
             for hub in &hubs {
-                match Box::pin(self.maintain(hub, pruned.entry(hub.id).or_default())).await {
+                let outcome = Box::pin(self.maintain(hub, pruned.entry(hub.id).or_default())).await;
+                if let Ok(cause) = &outcome
+                    && let Ok(open) = self.node.hub(&hub.name).await
+                {
+                    let problem = cause.clone().map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
+                    feeds
+                        .entry(hub.id)
+                        .or_insert_with(FeedReporter::of_verifier)
+                        .report(&self.node, &open, problem)
+                        .await;
+                }
+                match outcome {
                     Ok(None) => drop(failures.remove(&hub.backup.archive)),
                     Ok(Some(cause)) => {
                         let reporter = failures

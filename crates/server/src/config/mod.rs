@@ -33,7 +33,8 @@ pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
 pub use subscriptions::parse_url as parse_receiver;
 pub use typed::{
-    Config, Events, Grpc, Http, Lease, Loopback, Node, Placement, Runner, Serving, Storage, Tls, Work,
+    Config, Events, Grpc, Http, Lease, Loopback, Node, Placement, Runner, Serving, Storage, Tls, Upgrade,
+    Work,
 };
 pub use value::{Kind, Value};
 

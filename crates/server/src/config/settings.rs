@@ -471,6 +471,12 @@ pub const SETTINGS: &[Setting] = &[
         "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open.",
     ),
     setting(
+        "upgrade.hold",
+        Kind::Flag,
+        "false",
+        "Do not raise the cluster version until `outlast upgrade finalize`, so that the previous release can still run. In a cluster, set it on every node or use `outlast upgrade hold`.",
+    ),
+    setting(
         "backup.credentials_file",
         Kind::Path,
         "none",

@@ -57,6 +57,8 @@ pub struct Config {
     pub storage: Storage,
     /// `[backup]`
     pub backup: super::Backup,
+    /// `[upgrade]`
+    pub upgrade: Upgrade,
     /// `[events]`
     pub events: Events,
     /// `[work]`
@@ -102,6 +104,13 @@ pub struct Node {
     pub catch_up_bytes_max: u64,
     /// `node.witness_bytes_max`
     pub witness_bytes_max: u64,
+}
+
+/// `[upgrade]`
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Upgrade {
+    /// `upgrade.hold`
+    pub hold: bool,
 }
 
 /// `[grpc]`
@@ -295,6 +304,7 @@ impl Config {
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
+            upgrade: Upgrade { hold: read.flag("upgrade.hold") },
             events: Events {
                 hubs: read.texts("events.hubs"),
                 retired: read.texts("events.retired"),

@@ -20,6 +20,7 @@ mod locks;
 mod maintenance;
 mod member;
 mod opening;
+mod purges;
 pub mod queued;
 mod request_counts;
 mod schedules;
@@ -104,6 +105,7 @@ pub struct Node {
     changing_hubs: tokio::sync::Mutex<()>,
     /// Read from before the catalog is asked for hubs until they are opened and closed as it has answered.
     looking_at_hubs: tokio::sync::RwLock<()>,
+    hold_cursor: tokio::sync::Mutex<cluster::HoldCursor>,
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
@@ -271,6 +273,7 @@ impl Node {
             closed_hubs: Mutex::default(),
             changing_hubs: tokio::sync::Mutex::new(()),
             looking_at_hubs: tokio::sync::RwLock::new(()),
+            hold_cursor: tokio::sync::Mutex::default(),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             catalog_commands: watch::Sender::default(),

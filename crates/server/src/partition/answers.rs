@@ -117,6 +117,7 @@ impl Partition {
             }
             Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
+            Query::Purges { id, limit } => self.purges(id.as_deref(), *limit)?,
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
             Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
             Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),
@@ -138,6 +139,10 @@ impl Partition {
         let as_of = Some(self.time.at(self.node_time));
         let view = self.see(|rows| schedules::schedule(rows, name))?;
         Ok(view.map(|view| schedules::ScheduleView { as_of, ..view }))
+    }
+
+    fn purges(&mut self, id: Option<&str>, limit: u32) -> Result<QueryResult, Halt> {
+        self.see(|rows| engine::partition::purges::list(rows, id, limit as usize)).map(QueryResult::Purges)
     }
 
     fn singleton(&mut self, name: &str) -> Result<Option<singletons::Singleton>, Halt> {

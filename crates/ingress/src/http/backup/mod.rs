@@ -8,6 +8,7 @@ mod freeze;
 mod inspect;
 mod restores;
 mod tasks;
+mod undo;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +27,17 @@ use super::problem::Problem;
 use super::route_table::Route;
 
 pub(super) fn routes() -> Vec<Route> {
-    [config::routes(), freeze::routes(), inspect::routes(), restores::routes(), tasks::routes()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        config::routes(),
+        freeze::routes(),
+        inspect::routes(),
+        restores::routes(),
+        tasks::routes(),
+        undo::routes(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 impl App {

@@ -13,7 +13,9 @@ mod tests;
 use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
-use super::{access, backup, cluster, entities, feed, leases, queued, schedules, singletons, specification};
+use super::{
+    access, backup, cluster, entities, feed, leases, queued, schedules, singletons, specification, upgrade,
+};
 
 /// The routes of the admin API, one line per handler module.
 pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
@@ -36,5 +38,6 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         schedules::routes::routes(),
         singletons::routes(),
         specification::routes(),
+        upgrade::routes(),
     ])
 });

@@ -3,6 +3,7 @@
 mod config;
 pub(crate) mod diff;
 pub(crate) mod progress;
+mod replay;
 pub(crate) mod source;
 mod status;
 
@@ -55,6 +56,8 @@ pub(crate) enum Backup {
     },
     /// Compare a restore point with the live hub, another restore point or another hub
     Diff(diff::Diff),
+    /// Resubmit archived client commands, such as those that a restore rolled back
+    Replay(replay::Replay),
     /// List running restores and the receipts of recent ones
     Restores {
         /// Show this restore in full
@@ -94,6 +97,7 @@ impl Backup {
             Self::Verify { name, source } => {
                 show_point(api::verify_backup(&name, &source.body()), "verifying", global).await
             }
+            Self::Replay(replay) => replay.run(global).await,
             Self::Diff(diff) => diff.run(global).await,
             Self::Restores { id } => jobs::show(id, global).await,
             Self::Cancel { id } => jobs::cancel(id, global).await,

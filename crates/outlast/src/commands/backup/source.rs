@@ -7,10 +7,10 @@ use clap::Args;
 pub(crate) struct Location {
     /// Backup location to read [default: the hub's own, or else the cluster default]
     #[arg(long, value_name = "URL")]
-    pub(super) from: Option<String>,
+    pub(crate) from: Option<String>,
     /// Archive id, if the location holds several hubs of this name
     #[arg(long, value_name = "ID")]
-    pub(super) archive: Option<String>,
+    pub(crate) archive: Option<String>,
 }
 
 /// Selects a restore point.

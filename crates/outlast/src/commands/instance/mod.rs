@@ -7,6 +7,7 @@ mod act;
 pub(super) mod local;
 pub(super) mod queue;
 mod read;
+pub(super) mod restore;
 mod start;
 
 use clap::Subcommand;
@@ -49,6 +50,10 @@ pub(crate) enum Instance {
     Terminate(act::Terminate),
     /// Delete ended instances and their histories
     Purge(act::Purge),
+    /// List recent purges by id and entity deletions, with caller and time
+    Purges(restore::Purges),
+    /// Restore an instance or entity from the backup
+    Restore(restore::Restore),
 }
 
 impl Instance {
@@ -66,6 +71,8 @@ impl Instance {
             Self::Rewind(rewind) => rewind.run(global).await,
             Self::Terminate(terminate) => terminate.run(global).await,
             Self::Purge(purge) => purge.run(global).await,
+            Self::Purges(purges) => purges.run(global).await,
+            Self::Restore(restore) => restore.run(global).await,
         }
     }
 }

@@ -30,6 +30,7 @@ mod shutdown;
 pub mod snapshots;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 pub mod watchdog;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub(crate) use self::catalog_cache::OnDisk;
 pub(crate) use self::disk_space::SpaceShortages;
 pub(crate) use self::peer_handler::{Broken, PeerHandler};
 pub(crate) use self::registry::ReplicaRegistry;
+pub(crate) use self::upgrade::HoldCursor;
 use crate::peers::gateway::Gateway;
 
 /// A process's identity in its cluster, and its connection to the other nodes.

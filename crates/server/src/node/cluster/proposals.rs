@@ -47,6 +47,12 @@ impl Node {
     }
 
     pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
+        // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
+        // because the raise cannot be undone.
+        let is_new = self.charter().await.is_ok_and(|settings| settings.edition() == 1);
+        if !is_new && self.upgrade_holder().await != Ok(None) {
+            return;
+        }
         let edition = raise.to;
         if matches!(self.change_layout(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
             tracing::info!(edition, "raised the cluster version: all nodes support it");

@@ -7,6 +7,7 @@ use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
 use engine::partition::command::Parent;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
+use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
@@ -183,6 +184,13 @@ pub enum Query {
     Maintenance,
     /// The catalog's default backup and restores. From edition 5 on.
     Backups,
+    /// The newest purge records of a partition. From edition 5 on.
+    Purges {
+        /// Only of this instance or entity.
+        id: Option<String>,
+        /// Maximum number of records.
+        limit: u32,
+    },
 }
 
 impl Query {
@@ -274,6 +282,8 @@ pub enum QueryResult {
     Maintenance(Box<MaintenanceStatus>),
     /// To [`Query::Backups`].
     Backups(Box<catalog::backup::Backups>),
+    /// To [`Query::Purges`].
+    Purges(Vec<PurgeRecord>),
 }
 
 impl QueryResult {

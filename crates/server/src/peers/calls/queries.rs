@@ -20,7 +20,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -98,6 +98,16 @@ enum Kind {
     Maintenance(()),
     #[prost(message, tag = "71")]
     Backups(()),
+    #[prost(message, tag = "75")]
+    Purges(Purges),
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct Purges {
+    #[prost(string, optional, tag = "1")]
+    id: Option<String>,
+    #[prost(uint32, tag = "2")]
+    limit: u32,
 }
 
 /// One thing by its name.
@@ -248,6 +258,7 @@ fn wire(question: &Query) -> Kind {
         Query::Credentials => Kind::Credentials(()),
         Query::Reports => Kind::Reports(()),
         Query::Maintenance => Kind::Maintenance(()),
+        Query::Purges { id, limit } => Kind::Purges(Purges { id: id.clone(), limit: *limit }),
         Query::Backups => Kind::Backups(()),
         Query::Approvals => Kind::Approvals(()),
         Query::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
@@ -304,6 +315,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Credentials(()) => Query::Credentials,
         Kind::Reports(()) => Query::Reports,
         Kind::Maintenance(()) => Query::Maintenance,
+        Kind::Purges(Purges { id, limit }) => Query::Purges { id, limit },
         Kind::Backups(()) => Query::Backups,
         Kind::Approvals(()) => Query::Approvals,
         Kind::Deeds(page) => Query::Deeds { after: page.beyond, limit: page.limit()? },

@@ -8,6 +8,7 @@ use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
 use engine::catalog::{Approval, ClusterSettings, Lease, LeaseChange, PlacementView};
 use engine::partition::feed::FeedStatus;
+use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
@@ -27,7 +28,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -108,6 +109,8 @@ enum Kind {
     Maintenance(Box<MaintenanceStatus>),
     #[prost(message, tag = "71")]
     Backups(Box<Backups>),
+    #[prost(message, tag = "75")]
+    Purges(List<PurgeRecord>),
 }
 
 /// A message that others are made of.
@@ -179,6 +182,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
         Ok(QueryResult::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
         Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
+        Ok(QueryResult::Purges(records)) => Kind::Purges(List { items: records.clone() }),
         Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
         Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
@@ -233,6 +237,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
         Kind::Reports(reports) => QueryResult::Reports(reports.items),
         Kind::Maintenance(status) => QueryResult::Maintenance(status),
+        Kind::Purges(records) => QueryResult::Purges(records.items),
         Kind::Backups(backups) => QueryResult::Backups(backups),
         Kind::Approvals(approvals) => QueryResult::Approvals(approvals.items),
         Kind::Deeds(page) => QueryResult::Deeds(page.read()?),

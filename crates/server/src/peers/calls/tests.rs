@@ -16,6 +16,7 @@ use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
+use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::singletons::Singleton;
@@ -233,6 +234,7 @@ fn questions() -> Vec<Query> {
         Query::Credentials,
         Query::Approvals,
         Query::Maintenance,
+        Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
         Query::Reports,
         Query::Deeds { after: 7, limit: 100 },
@@ -360,6 +362,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
+        QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Backups(Box::new(Backups { cluster: "c".to_owned(), ..Default::default() })),
         QueryResult::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
@@ -436,6 +439,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Children { .. } => 28,
         Query::Maintenance => 29,
         Query::Backups => 30,
+        Query::Purges { .. } => 31,
     }
 }
 
@@ -472,6 +476,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Children(_) => 26,
         QueryResult::Maintenance(_) => 27,
         QueryResult::Backups(_) => 28,
+        QueryResult::Purges(_) => 29,
     }
 }
 
@@ -483,7 +488,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 31);
+    assert_no_gap(questions().iter().map(variant_of_question), 32);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -491,7 +496,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 29);
+    assert_no_gap(answers().iter().map(variant_of_answer), 30);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -1,0 +1,93 @@
+//! Purge records, and the restore of a single instance or entity.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::client::operations;
+use crate::{BackupSource, BackupTask};
+
+operations! {
+    /// Lists recent purges by ID and entity deletions.
+    fn list_purges(hub: &str) -> PurgeList = GET "/api/v1/hubs/{hub}/purges", query: PurgeListQuery;
+    /// Starts a task that restores one instance or entity.
+    fn restore_instance(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/restore-instance", body: InstanceRestoreRequest;
+}
+
+/// Filters purge records.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct PurgeListQuery {
+    /// Only this instance or entity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Maximum number of records. The default is 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[param(maximum = 65535)]
+    pub limit: Option<u16>,
+}
+
+/// Recent purges of a task hub.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PurgeList {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Newest first.
+    pub purges: Vec<PurgeRecord>,
+}
+
+/// A purge by ID, or the deletion of an entity's state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PurgeRecord {
+    /// Instance or entity ID.
+    pub id: String,
+    /// Time of the purge.
+    pub at: String,
+    /// Name of the caller.
+    pub by: String,
+    /// Whether sub-orchestrations were purged too. They have no records of their own.
+    pub with_children: bool,
+}
+
+/// Request to restore one instance or entity into a running task hub.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InstanceRestoreRequest {
+    /// Instance or entity ID.
+    pub id: String,
+    /// Without `at`, the moment before the last recorded purge of the ID.
+    #[serde(default)]
+    pub source: BackupSource,
+    /// Overwrite the current state of an entity.
+    #[serde(default)]
+    pub replace: bool,
+    /// Check and describe the restore, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The preview or receipt of an instance restore.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct InstanceRestore {
+    /// Instance or entity ID.
+    pub id: String,
+    /// False for a dry run.
+    pub restored: bool,
+    /// Time of the restored state.
+    pub at: String,
+    /// Archive ID.
+    pub archive: String,
+    /// Status after the restore. Absent for an entity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<crate::Status>,
+    /// Length of the history.
+    pub events: usize,
+    /// Size, including large values.
+    pub bytes: usize,
+    /// Activities that run again when the instance is resumed.
+    pub open_activities: usize,
+    /// Timers that are set again. Overdue ones fire at once.
+    pub open_timers: usize,
+    /// IDs of its sub-orchestrations. Each needs a restore of its own if it was purged.
+    pub children: Vec<String>,
+}

@@ -1,0 +1,137 @@
+//! Resubmission of archived client commands.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::BackupTask;
+use crate::client::operations;
+use crate::json::wire_names;
+
+operations! {
+    /// Starts a task that lists archived client commands and resubmits them.
+    fn replay_backup(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/replay", body: ReplayRequest;
+}
+
+/// A kind of client command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplayKind {
+    /// Start of an orchestration.
+    Start,
+    /// External event.
+    Raise,
+    /// Entity signal.
+    Signal,
+    /// Suspension of an instance.
+    Suspend,
+    /// Resumption of an instance.
+    Resume,
+    /// Termination of an instance.
+    Terminate,
+    /// Restart of an ended instance.
+    Restart,
+    /// Rewind of a failed instance.
+    Rewind,
+    /// Purge of an instance, or deletion of an entity's state.
+    Purge,
+}
+
+wire_names!(ReplayKind {
+    Start: "start",
+    Raise: "raise",
+    Signal: "signal",
+    Suspend: "suspend",
+    Resume: "resume",
+    Terminate: "terminate",
+    Restart: "restart",
+    Rewind: "rewind",
+    Purge: "purge"
+});
+
+/// Selects archived commands and the task hub that receives them.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ReplayRequest {
+    /// Start of the window, exclusive. By default the exact point to which the hub was restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// End of the window, inclusive. By default the end of the archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Backup location. Requires `since`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// Archive ID. Requires `since`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+    /// The task hub that receives the commands. By default the same one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub into: Option<String>,
+    /// Only these instances or entities.
+    pub instances: Vec<String>,
+    /// Only these kinds. By default `start`, `raise` and `signal`.
+    pub kinds: Vec<ReplayKind>,
+    /// Only the commands at these positions.
+    pub positions: Vec<String>,
+    /// Also resubmit commands whose original the receiving hub already contains.
+    pub again: bool,
+    /// List the commands, and submit none.
+    pub dry_run: bool,
+}
+
+/// The preview or receipt of a replay.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplayReceipt {
+    /// The task hub that receives the commands.
+    pub hub: String,
+    /// Archive ID.
+    pub archive: String,
+    /// The resolved start of the window, if the request had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// The archive is complete through this time. Later commands may be missing.
+    pub archived_through: String,
+    /// Commands that were left out because of their kind.
+    pub other_kinds: u64,
+    /// In order of submission.
+    pub commands: Vec<ReplayedCommand>,
+}
+
+/// One archived command.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct ReplayedCommand {
+    /// Partition and log index in the archive, such as `3.1207`.
+    pub position: String,
+    /// Time of the original.
+    pub at: String,
+    /// Its kind.
+    pub kind: ReplayKind,
+    /// Instance or entity ID.
+    pub id: String,
+    /// Name of the orchestration, event or operation. Empty for other kinds.
+    pub name: String,
+    /// Its result in the receiving hub.
+    pub outcome: ReplayOutcome,
+    /// Why it was refused or not confirmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The result of resubmitting a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplayOutcome {
+    /// Not submitted, because this is a dry run or the replay stopped earlier.
+    Pending,
+    /// Not submitted, because the hub contains the original.
+    Present,
+    /// The hub applied it.
+    Applied,
+    /// It had no effect.
+    Unchanged,
+    /// The hub refused it.
+    Refused,
+    /// The hub did not confirm it, and the replay stopped.
+    #[serde(other)]
+    Unknown,
+}

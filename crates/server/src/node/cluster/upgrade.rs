@@ -1,0 +1,94 @@
+//! Delays the automatic rise of the cluster version, so that nodes can still return to the previous release.
+//!
+//! A hold has to work while older nodes run, and they would skip a new command. It is therefore an ordinary audit
+//! event, and the catalog leader reads the audit log just before it raises the version.
+
+use std::time::Duration;
+
+use api::UpgradeStatus;
+use engine::catalog::{AuditEventView, EDITION, Outcome};
+
+use crate::node::access::deed;
+use crate::node::{HubError, Node};
+use crate::partition::messages::Unavailable;
+
+/// Audit verbs. They are stored and read by later releases, so they never change.
+const HOLD: &str = "hold-upgrade";
+const FINALIZE: &str = "finalize-upgrade";
+const PAGE: usize = 500;
+/// How long `finalize` waits for the catalog leader to raise the version.
+const RAISE_WAIT: Duration = Duration::from_secs(5);
+
+/// How far this node has searched the audit log, so that each check reads only new events.
+#[derive(Debug, Default)]
+pub(crate) struct HoldCursor {
+    after: u64,
+    /// The last hold or finalization.
+    last: Option<AuditEventView>,
+}
+
+/// The subject of a finalization. It overrides the setting for this version only.
+fn this_version() -> String {
+    format!("version {EDITION}")
+}
+
+impl Node {
+    /// Who holds the cluster version, if anyone does.
+    pub(super) async fn upgrade_holder(&self) -> Result<Option<String>, Unavailable> {
+        let mut cursor = self.hold_cursor.lock().await;
+        loop {
+            let page = self.deeds(cursor.after, PAGE).await?;
+            let is_last = page.deeds.last().is_none_or(|event| event.number >= page.last.number);
+            for event in page.deeds {
+                cursor.after = event.number;
+                if [HOLD, FINALIZE].contains(&event.verb.as_str()) && event.outcome == Outcome::Done {
+                    cursor.last = Some(event);
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+        Ok(match &cursor.last {
+            Some(event) if event.verb == HOLD => Some(event.by.clone()),
+            Some(event) if event.on == this_version() => None,
+            Some(_) | None => self.config().upgrade.hold.then(|| "the setting upgrade.hold".to_owned()),
+        })
+    }
+
+    /// The cluster version and whatever keeps it from rising.
+    pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Unavailable> {
+        let held_by = self.upgrade_holder().await?;
+        let layout = self.layout().await?;
+        let (version, reported) = (layout.charter.edition(), self.hearing.editions());
+        let others = layout
+            .nodes
+            .iter()
+            .filter(|node| version < EDITION && node.id != control::LocalState::node_id(self));
+        let behind =
+            others.filter(|node| reported.get(&node.id).is_none_or(|supported| *supported < EDITION));
+        let waiting_for = behind.map(|node| node.name.clone()).collect();
+        Ok(UpgradeStatus { schema: api::SCHEMA, version, supported: EDITION, held_by, waiting_for })
+    }
+
+    /// Holds the cluster version until [`Self::finalize_upgrade`].
+    pub async fn hold_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
+        self.note_deed(by, deed(HOLD, "cluster", "")).await?;
+        Ok(self.upgrade_status().await?)
+    }
+
+    /// Lifts the hold. The version rises as soon as every node supports it.
+    pub async fn finalize_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
+        self.note_deed(by, deed(FINALIZE, &this_version(), "")).await?;
+        self.raise_edition(&self.layout().await?).await;
+        let status = self.upgrade_status().await?;
+        if status.version < EDITION && status.waiting_for.is_empty() {
+            let mut known = self.known();
+            let raised = known.wait_for(|layout| layout.charter.edition() >= EDITION);
+            if tokio::time::timeout(RAISE_WAIT, raised).await.is_ok() {
+                return Ok(self.upgrade_status().await?);
+            }
+        }
+        Ok(status)
+    }
+}
