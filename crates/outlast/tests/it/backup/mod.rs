@@ -5,6 +5,7 @@ mod damage;
 mod disaster;
 mod replace;
 mod store_faults;
+mod undo;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -38,6 +38,8 @@ const SETTINGS: Settings = &[
 /// A standalone node or a cluster, with data directories `n1`, `n2` and so on.
 struct Deployment {
     size: usize,
+    /// The setting `upgrade.hold` for the next start.
+    is_held: bool,
     servers: Vec<Server>,
     scratch: Scratch,
     net: Arc<Net>,
@@ -49,7 +51,15 @@ impl Deployment {
     fn new(size: usize) -> Self {
         let runtime = Runtime::new().expect("a runtime starts");
         let (net, hosts) = three_hosts(&runtime, Duration::ZERO);
-        Self { size, servers: Vec::new(), scratch: Scratch::new(), net, hosts, _runtime: runtime }
+        Self {
+            size,
+            is_held: false,
+            servers: Vec::new(),
+            scratch: Scratch::new(),
+            net,
+            hosts,
+            _runtime: runtime,
+        }
     }
 
     /// Runs a program in the directory that holds the data directories.
@@ -63,6 +73,7 @@ impl Deployment {
         let mut command = outlast();
         command.args(["serve", "--data"]).arg(&data).envs(SETTINGS.iter().copied());
         command.env("OUTLAST_PEERS__PROXY", self.hosts[index].proxy.as_ref().expect("each host has a proxy"));
+        command.envs(self.is_held.then_some(("OUTLAST_UPGRADE__HOLD", "true")));
         let server = Server::ready(&data, self.run(&mut command, arguments));
         if self.size > 1 {
             offering(&self.net)(index, server.peers());
@@ -152,9 +163,9 @@ fn write_archive(size: usize, archive: &Path) {
     nodes.run(Command::new("tar").args(["--numeric-owner", "-czf"]).arg(archive), contents).succeeded();
 }
 
-fn check(size: usize, name: &str) {
+fn unpack(size: usize, name: &str) -> Deployment {
     let archive = super::record(name, |path| write_archive(size, path));
-    let mut nodes = Deployment::new(size);
+    let nodes = Deployment::new(size);
     nodes.run(Command::new("tar").arg("-xzf").arg(archive), "--no-same-owner").succeeded();
     nodes.assert_has_checkpoint_and_tail();
     if size > 1 {
@@ -163,6 +174,11 @@ fn check(size: usize, name: &str) {
             nodes.run(&mut outlast(), &format!("cluster take-authority ca --data n{node}")).succeeded();
         }
     }
+    nodes
+}
+
+fn check(size: usize, name: &str) {
+    let mut nodes = unpack(size, name);
     let expected = std::fs::read(nodes.scratch.join(EXPECTED)).expect("the archive has expected output");
     let expected = serde_json::from_slice(&expected).expect("it is JSON");
     nodes.start();
@@ -190,4 +206,22 @@ fn a_released_standalone_node_opens_and_finishes_its_work() {
 #[test]
 fn a_released_cluster_opens_and_finishes_its_work() {
     check(3, "edition-4-three-nodes.tar.gz");
+}
+
+#[test]
+fn a_hold_keeps_the_released_cluster_version_until_it_is_finalized() {
+    for (size, name) in [(1, "edition-4-one-node.tar.gz"), (3, "edition-4-three-nodes.tar.gz")] {
+        let mut nodes = unpack(size, name);
+        nodes.is_held = true;
+        nodes.start();
+        assert_eq!(nodes.query("upgrade hold")["version"], 4);
+        nodes.stop();
+        nodes.is_held = false;
+        nodes.start();
+        let status = nodes.servers[0]
+            .ask_until(&["upgrade", "status"], |it| it["waiting_for"] == serde_json::json!([]));
+        assert!(status["version"] == 4 && status["held_by"].is_string(), "{status}");
+        nodes.query("upgrade finalize --yes");
+        nodes.servers[0].ask_until(&["upgrade", "status"], |it| it["version"] == status["supported"]);
+    }
 }

@@ -1,0 +1,139 @@
+//! Instance and entity restore, replay, and backup events.
+
+use super::*;
+
+fn worker(server: &Server) -> Program {
+    Program::start(python("undo.py").arg(server.grpc()))
+}
+
+fn orders(server: &Server, command: &str) -> Value {
+    run(server, &format!("--hub orders {command}"))
+}
+
+fn wait_for_counter(server: &Server, value: u32) {
+    server.ask_until(&words("--hub orders entity show @counter@a"), |it| {
+        it["state"] == value && it["backlog"] == 0
+    });
+}
+
+#[test]
+fn a_purged_instance_returns_as_it_ended_or_as_it_was_earlier() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    let _worker = worker(&server);
+    orders(&server, "instance start order --id a");
+    server.ask_until(&words("--hub orders instance show a"), |it| it["custom_status"] == "waiting");
+    let waiting = create(&server, "orders");
+    orders(&server, r#"instance raise a paid --data "cash""#);
+    let original = orders(&server, "instance wait a");
+    let refusal = |arguments: &str| {
+        refused(&server, &format!("--hub orders instance restore {arguments} --yes"), "OL-6011")
+    };
+    assert!(refusal("a").contains("an instance with this id exists"));
+    assert!(refusal("b").contains("no purge of this id is recorded"));
+
+    Program::start(python("undo.py").args([&server.grpc(), "a"])).succeeded();
+    assert!(refusal(&format!("a --at {first}")).contains("did not exist"));
+    assert_eq!(orders(&server, "instance restore a --dry-run")["status"], "completed");
+    server.outlast(&words("--hub orders instance restore a")).failed_with(5);
+    assert_eq!(instances(&server, "orders"), ["first"]);
+    orders(&server, "instance restore a --yes");
+    let restored = orders(&server, "instance show a");
+    for name in ["status", "output", "created_at", "completed_at"] {
+        assert_eq!(restored.get(name), Some(&original[name]), "{name}");
+    }
+
+    orders(&server, "instance purge a --yes");
+    assert_eq!(field(&orders(&server, "instance purges")["purges"], "by"), ["local", "local"]);
+    assert_eq!(orders(&server, &format!("instance restore a --at {waiting} --yes"))["status"], "suspended");
+    orders(&server, r#"instance raise a paid --data "voucher""#);
+    orders(&server, "instance resume a");
+    assert_eq!(orders(&server, "instance wait a")["output"], json!([600_000, 7]));
+    assert!(run(&server, "audit list").to_string().contains("restore-instance"));
+    create(&server, "orders");
+    assert_eq!(run(&server, "backup verify orders")["instances"], 2);
+}
+
+#[test]
+fn a_deleted_entity_returns_but_overwrites_nothing_unasked() {
+    let BackedUp { server, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    let _worker = worker(&server);
+    orders(&server, "entity signal @counter@a add --data 5");
+    wait_for_counter(&server, 5);
+    orders(&server, "entity delete @counter@a --yes");
+    orders(&server, "entity restore @Counter@a --yes");
+    orders(&server, "entity signal @counter@a add --data 1");
+    wait_for_counter(&server, 6);
+    assert!(
+        refused(&server, "--hub orders instance restore @counter@a --yes", "OL-6011").contains("--replace")
+    );
+    orders(&server, "instance restore @counter@a --replace --yes");
+    wait_for_counter(&server, 5);
+}
+
+#[test]
+fn replay_resubmits_the_requests_that_a_restore_rolled_back() {
+    let BackedUp { server, first, scratch, .. } = BackedUp::start(2, FREQUENT);
+    let note = scratch.join("note.json");
+    std::fs::write(&note, json!("x".repeat(700_000)).to_string()).unwrap();
+    server.outlast(&words("--hub orders instance raise a paid")).failed_with(4);
+    orders(&server, "instance start order --id a");
+    server.ask(
+        &[words("--hub orders instance raise a paid --data"), vec![&format!("@{}", note.display())]].concat(),
+    );
+    orders(&server, "entity signal @counter@a add --data 5");
+    orders(&server, "instance terminate first --yes");
+    let replay = |options: &str, name| {
+        field(&run(&server, &format!("backup replay orders {options}"))["commands"], name)
+    };
+    let original_worker = worker(&server);
+    orders(&server, "instance wait a");
+    drop(original_worker);
+    assert_eq!(replay(&format!("--since {first} --yes"), "outcome"), ["present"; 3]);
+
+    run(&server, &format!("hub restore orders --at {first} --replace --no-preview --yes"));
+    assert_eq!(replay("--dry-run", "kind"), ["raise", "signal", "start"]);
+    assert_eq!(replay(&format!("--since {first} --instance a --dry-run"), "kind"), ["raise", "start"]);
+    assert_eq!(replay("--kind terminate --dry-run", "id"), ["first"]);
+    assert!(refused(&server, "backup replay orders --yes", "OL-6011").contains("hub thaw"));
+    run(&server, "hub thaw orders --yes");
+    assert_eq!(instances(&server, "orders"), ["first"]);
+    for _ in 0..2 {
+        assert_eq!(replay("--yes", "outcome"), ["applied"; 3]);
+    }
+    assert_eq!(orders(&server, "instance show first")["status"], "pending");
+    let _worker = worker(&server);
+    assert_eq!(orders(&server, "instance wait a")["output"], json!([600_000, 700_000]));
+    wait_for_counter(&server, 5);
+}
+
+#[test]
+fn a_backup_problem_is_one_event_for_the_hub() {
+    let BackedUp { server, store, scratch, .. } =
+        BackedUp::start(4, settings([("OUTLAST_EVENTS__HUBS", "orders".to_owned())]));
+    let wait_for_events = |expected: &str| {
+        server.ask_until(&words("--hub orders events list"), |list| {
+            let events = list["events"].as_array().into_iter().flatten();
+            events.filter_map(|it| it["type"].as_str()?.strip_prefix("outlast.backup.")).eq(words(expected))
+        })
+    };
+    std::fs::remove_file(&objects(&store, "pages")[0]).unwrap();
+    refused(&server, "backup verify orders", "OL-6006");
+    wait_for_events("verification_failed");
+    create(&server, "orders");
+    run(&server, "backup verify orders");
+    wait_for_events("verification_failed recovered");
+
+    // A file in place of the directory makes the uploads of every partition fail.
+    let (data, aside) = (store.join("data"), scratch.join("aside"));
+    server.signal("STOP");
+    std::fs::rename(&data, &aside).unwrap();
+    std::fs::write(&data, "").unwrap();
+    server.signal("CONT");
+    (0..8).for_each(|number| start(&server, "orders", &format!("late-{number}")));
+    wait_for_events("verification_failed recovered lagging");
+    server.signal("STOP");
+    std::fs::remove_file(&data).unwrap();
+    std::fs::rename(&aside, &data).unwrap();
+    server.signal("CONT");
+    wait_for_events("verification_failed recovered lagging recovered");
+}
