@@ -1,7 +1,6 @@
-//! Whether stored bytes are a row of this format version (1): asked once, when they are loaded.
+//! Validates stored rows against format version 1, once, on load.
 //!
-//! Not here: the rows themselves. After this check reading cannot fail, which is what lets `apply`
-//! be total.
+//! Decoding cannot fail afterwards, which makes `apply` a total function.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -48,7 +47,7 @@ pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
     }
 }
 
-/// An error text where `value` is not what the room of `key` holds.
+/// An error text where `value` is not what the table of `key` holds.
 pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
     match key.room() {
         keys::META => is::<MetaRow>(value),

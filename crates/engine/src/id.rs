@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::limits;
 
-/// Why a text is no id. A refusal, shown to whoever sent it.
+/// Why a string is not a valid id, as reported to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidId {
     /// No characters at all.
@@ -69,7 +69,7 @@ impl InstanceId {
     }
 
     /// The partition this instance lives in, of `partitions` (at least one): FNV-1a 64 of the id's
-    /// UTF-8 bytes, finished with murmur3's `fmix64`, modulo the partition count. Fixed for ever:
+    /// UTF-8 bytes, finished with murmur3's `fmix64`, modulo the partition count. Fixed forever:
     /// see the golden vectors in this file's tests.
     pub fn partition(&self, partitions: u32) -> PartitionId {
         let hash = fmix64(fnv1a64(self.0.as_bytes()));
@@ -105,7 +105,7 @@ impl EntityId {
     pub fn parse(text: &str) -> Result<Self, InvalidId> {
         let parts = text.strip_prefix('@').and_then(|rest| rest.split_once('@'));
         let (name, key) = parts.filter(|(name, _)| !name.is_empty()).ok_or(InvalidId::NoEntity)?;
-        // Folding of other letters depends on a table that changes; replicas must agree for ever.
+        // Folding of other letters depends on a table that changes; replicas must agree forever.
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return InstanceId::parse(&format!("@{}@{key}", name.to_ascii_lowercase())).map(Self);
         }

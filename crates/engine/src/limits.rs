@@ -12,10 +12,12 @@ pub const NAME_BYTES_MAX: usize = 1_024;
 /// Bytes in one value: an input, a result, what an event carries, an entity's state. As much as the
 /// published SDKs' own way of keeping large values elsewhere allows, unless they are told otherwise.
 pub const VALUE_BYTES_MAX: usize = 10 << 20;
-/// Bytes in a custom status or a reason: they are shown with every instance, and never held apart.
+/// Bytes in a custom status or a reason: they are shown with every instance, and never stored out
+/// of line.
 pub const NOTE_BYTES_MAX: usize = 1 << 20;
-/// A value above this many bytes is held apart: once, by its content, and where it would stand there is a
-/// short reference. Eight chunks of history or inbox, which are rewritten when they grow.
+/// A value above this many bytes is stored out of line: once, by its content, and where it would
+/// stand there is a short reference. Eight chunks of history or inbox, which are rewritten when
+/// they grow.
 pub const PAYLOAD_BYTES_MIN: usize = 64 << 10;
 /// Bytes of a held-apart value in one log entry: what others of the partition wait behind.
 pub const PAYLOAD_PART_BYTES_MAX: usize = 512 << 10;

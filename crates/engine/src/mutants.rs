@@ -27,7 +27,7 @@ pub const START_NOT_KNOWN_AGAIN: &str = "start-not-known-again";
 pub const FEED_ACKNOWLEDGED_WHOLLY: &str = "feed-acknowledged-wholly";
 /// An event that nobody could deliver is forgotten instead of kept.
 pub const LETTER_FORGOTTEN: &str = "letter-forgotten";
-/// A rewound instance waits for tasks that were open when it failed and were given up then.
+/// A rewound instance waits for tasks that were open when it failed and were abandoned then.
 pub const REWIND_KEEPS_OPEN_TASKS: &str = "rewind-keeps-open-tasks";
 /// A restarted instance has lost its input.
 pub const RESTART_WITHOUT_INPUT: &str = "restart-without-input";
@@ -54,11 +54,11 @@ pub const LOCK_KEPT_AFTER_THE_END: &str = "lock-kept-after-the-end";
 pub const SCHEDULE_FIRED_EARLY: &str = "schedule-fired-early";
 /// A tick counts again although it was run.
 pub const TICK_FIRED_AGAIN: &str = "tick-fired-again";
-/// A large text goes when one of several references to it goes.
+/// A large payload goes when one of several references to it goes.
 pub const PAYLOAD_DROPPED_WHILE_REFERENCED: &str = "payload-dropped-while-referenced";
-/// A large text stays for ever.
+/// A large payload stays forever.
 pub const PAYLOAD_KEPT_AFTER_THE_LAST_REFERENCE: &str = "payload-kept-after-the-last-reference";
-/// An entry may name a large text that is not here, or not wholly.
+/// An entry may name a large payload that is not here, or not wholly.
 pub const PAYLOAD_NAMED_BEFORE_ITS_PARTS: &str = "payload-named-before-its-parts";
 /// A replica has the number of the one whose place it takes.
 pub const REPLICA_NUMBER_GIVEN_AGAIN: &str = "replica-number-given-again";
@@ -68,17 +68,17 @@ pub const DOMAINS_IGNORED: &str = "domains-ignored";
 pub const SEEDS_COUNTED_BY_NODES: &str = "seeds-counted-by-nodes";
 /// A move that was decided before a hub's policy changed brings a replica where none may be.
 pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
-/// A report of health that was overtaken on its way replaces the newer one.
+/// A stale health report replaces a newer one.
 pub const OVERTAKEN_REPORT_COUNTS: &str = "overtaken-report-counts";
 /// A replica is taken from a drained node without another in its place.
 pub const DRAINED_WITHOUT_ANOTHER: &str = "drained-without-another";
 /// Nodes are replaced although half of them are silent.
 pub const HALF_REPLACED: &str = "half-replaced";
-/// A replica goes to a node that nobody hears.
+/// A replica is placed on an unresponsive node.
 pub const SILENT_CHOSEN: &str = "silent-chosen";
 /// A move that takes the place of another brings the same epoch.
 pub const LEASE_EPOCH_GIVEN_AGAIN: &str = "lease-epoch-given-again";
-/// Whoever carried an earlier move ends the one that is under way.
+/// The grant of an earlier move completes the current one.
 pub const LEASE_GRANTED_BY_AN_OLDER_MOVE: &str = "lease-granted-by-an-older-move";
 /// A partition goes back to an epoch that is over.
 pub const LEASE_EPOCH_FALLS: &str = "lease-epoch-falls";
@@ -90,17 +90,17 @@ pub const LEASE_OF_TWO_APPS: &str = "lease-of-two-apps";
 pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
 /// Another program gets a singleton whose holder's time is not over.
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";
-/// The hash of a deed does not cover the one before.
+/// An audit event's hash omits its predecessor.
 pub const DEED_WITHOUT_THE_ONE_BEFORE: &str = "deed-without-the-one-before";
 /// A change of the catalog that is sent again is done again.
 pub const CHANGE_DONE_AGAIN: &str = "change-done-again";
-/// A node believes that its clock is as fast as those of the seeds.
+/// A node ignores clock drift relative to the seed nodes.
 pub const NODE_LEASE_WITHOUT_MARGIN: &str = "node-lease-without-margin";
-/// A node counts its lease from when it heard of it, not from when it asked.
+/// A node counts its lease from the reply instead of the request.
 pub const NODE_LEASE_FROM_THE_ANSWER: &str = "node-lease-from-the-answer";
 /// A node takes a lease and goes on with a history that is over.
 pub const NODE_LEASE_BEFORE_ITS_NEWS: &str = "node-lease-before-its-news";
-/// A seed that has restarted believes that it had granted nothing before.
+/// A restarted seed node assumes that it has no outstanding grants.
 pub const SEED_FORGETS_WHAT_IT_GRANTED: &str = "seed-forgets-what-it-granted";
 
 /// Every seeded bug of this crate.

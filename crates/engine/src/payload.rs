@@ -1,9 +1,9 @@
-//! Large texts, held apart: how a text is named where it would stand, and which texts may be.
+//! References to large payloads that are stored out of line (`partition::state::payloads`).
 //!
-//! A **reference** stands in place of a text: U+10FFFF, 64 digits of the content's hash, 8 digits of its
-//! length. It is a text like any other, so whatever copies texts copies references. Nobody can forge one:
-//! a text from outside that has U+10FFFF in it is itself held apart, however small it is.
-//! Not here: the rows and the counts (`partition::state::payloads`), and hashing, which is the caller's.
+//! A **reference** replaces the payload: U+10FFFF, 64 digits of content hash and 8 digits of
+//! length. It is an ordinary string and is copied like one. It cannot be forged, because any
+//! external string that contains U+10FFFF is itself stored out of line, however short. The caller
+//! computes the hash.
 
 use std::fmt::Write as _;
 
@@ -30,7 +30,7 @@ impl PayloadHash {
     }
 }
 
-/// What stands in place of a large text.
+/// What stands in place of a large payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     /// Which content.
@@ -134,8 +134,8 @@ pub(crate) fn shown(text: &str) -> String {
     }
 }
 
-/// Alters what could be taken for a reference in a message whose texts are never held apart: users' code quotes
-/// anything there.
+/// Alters what could be taken for a reference in a message whose texts are never stored out of
+/// line: users' code quotes anything there.
 pub fn without_references<M: Message + Default>(message: &mut M) {
     let mut bytes = message.encode_to_vec();
     if !has_reference(&bytes) {
@@ -161,7 +161,8 @@ pub fn has_mark(text: &str) -> bool {
     text.contains(MARK)
 }
 
-/// Whether a text from outside is held apart: it is large, or it could be taken for a reference.
+/// Whether a text from outside is stored out of line: it is large, or it could be taken for a
+/// reference.
 pub fn is_held_apart(text: &str, above_bytes: usize) -> bool {
     text.len() > above_bytes || has_mark(text)
 }

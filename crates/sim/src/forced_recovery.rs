@@ -17,10 +17,11 @@ use crate::cluster::queue::{MS, Micros};
 use crate::scenario::{everything_ends, positions, replicas_agree};
 use crate::violation::{Violation, require};
 
-/// In which a node is back and a partition that can elect has done so.
+/// Enough time for a restart and an election.
 const ELECTION: Micros = 1_500 * MS;
 
-/// DoubtCanBeEnded: two of three elect once the doubt of one is ended, and all that was acknowledged is there.
+/// DoubtCanBeEnded: after forced recovery of one replica, two of three elect a leader and no
+/// acknowledged write is lost.
 pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let is_of_three = world.wanted.get(&partition).is_some_and(|it| it.iter().copied().eq(1..=3));
@@ -41,7 +42,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// What a person does in a cluster that has lost a node or a replica, if it does not go on by itself.
+/// Forces recovery, as an operator would, if the cluster stalls after losing a node or replica.
 pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
     let is_lost_for_good = !world.lost.is_empty() && world.liar.is_none();
     if is_lost_for_good || !world.harmed.is_empty() {
@@ -70,7 +71,7 @@ fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The next segment has its name, and nothing in it.
+/// Crashes after the next segment is named but before it has content.
 fn kill_at_a_new_segment(world: &mut World, node: usize) -> std::io::Result<()> {
     let disk = world.stop_for_its_disk(node);
     let files = disk.list(Path::new(LOG))?;

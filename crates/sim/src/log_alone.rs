@@ -21,7 +21,7 @@ use crate::violation::Violation;
 const GROUPS: u64 = 5;
 const LIVES: u64 = 32;
 
-/// See the file's header.
+/// Runs the WAL-only simulation for one seed.
 pub(crate) fn play(seed: u64, marks: &mut Marks) -> Result<(), Violation> {
     let random = SimEntropy::new(seed ^ 0x616c_6f6e_6500);
     let mut alone = Alone::new(&random);
@@ -99,7 +99,7 @@ impl<'a> Alone<'a> {
     }
 
     fn work(&mut self, log: &mut Wal, marks: &mut Marks) -> Result<(), Error> {
-        // Short lives have many ends; in long ones segments that have rotted are recycled.
+        // Short process lifetimes exercise recovery; long ones recycle corrupt segments.
         let batches = if self.random.chance(250) { 200 } else { 40 };
         let mut busy = self.random.below(1 << GROUPS);
         for _ in 0..10 + self.random.below(batches) {

@@ -1,7 +1,6 @@
-//! Rare situations, counted, so that a run shows that they were reached at all.
+//! Coverage marks: counters that show that rare situations were reached.
 //!
-//! Not here: checks. A mark that many seeds never reach says that the generator is wrong, not that
-//! the code is right.
+//! A mark that many seeds never reach indicates a gap in the generator, not correct code.
 
 use std::collections::BTreeMap;
 

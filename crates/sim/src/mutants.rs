@@ -1,6 +1,5 @@
-//! Bugs put in on purpose, in all crates that are simulated, and the runs that must find them.
-//!
-//! Not here: the bugs. Without the feature `mutants` there are none to switch on.
+//! The seeded bugs of all simulated crates, and the runs that must find them. Needs the `mutants`
+//! feature.
 
 use std::ops::Range;
 

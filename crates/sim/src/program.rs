@@ -33,10 +33,10 @@ use crate::entities;
 /// Programs that others run as sub-orchestrations, by number. They run none themselves.
 pub const LIBRARY: &[&str] = &["a1", "t5 a2", "a1 c a1", "b a1 t3"];
 
-/// Sub-orchestrations that only some programs run: one that has to be mended, one that is never done,
-/// and one that waits for one of these. Their numbers go on where [`LIBRARY`] ends.
+/// Sub-orchestrations that only some programs run: one that has to be fixed, one that is never
+/// done, and one that waits for one of these. Their numbers go on where [`LIBRARY`] ends.
 const APART: &[&str] = &["a1 r", "w", "s5"];
-/// A child that fails until it is mended.
+/// A child that fails until it is fixed.
 pub const FRAIL_CHILD: &str = "s4";
 /// A child with a child that is never done.
 pub const ENDLESS_CHILD: &str = "s6";
@@ -78,7 +78,7 @@ pub enum Word {
     Keep(u64),
     /// Continue as new with the rest.
     Again,
-    /// An activity that fails until the instance is mended, and one beside it that is slower.
+    /// An activity that fails until the instance is fixed, and one beside it that is slower.
     Frail,
     /// Wait for what never comes.
     Never,
@@ -133,7 +133,7 @@ pub fn input(program: &str) -> String {
     format!("{:016x} {program}", Sum::START.0)
 }
 
-/// What an activity with this input answers; whoever ran it may add a mark after `#`.
+/// What an activity with this input answers; the worker may add a mark after `#`.
 pub fn activity_result(input: &str, is_mended: bool) -> Result<String, FailureDetails> {
     if input.starts_with("fail") || (input.starts_with("frail") && !is_mended) {
         return Err(FailureDetails::new("Simulated", format!("{input} fails")));

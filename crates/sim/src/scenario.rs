@@ -1,7 +1,5 @@
-//! One run from its seed to its verdict: trouble first, then peace in which everything must come
-//! to its end, then a power cut of all and a second look.
-//!
-//! Not here: what may go wrong (`faults`) and what must not (`checkers`).
+//! One run: a phase with faults, a fault-free phase in which all work must finish, then a power
+//! failure on all nodes and a second check.
 
 use std::time::Duration;
 
@@ -31,7 +29,7 @@ use crate::witness;
 const TROUBLE: Micros = 1_500 * MS;
 /// How long everything may take to end once they do not any more.
 pub(crate) const PEACE: Micros = 60_000 * MS;
-/// How long a partition may be without a leader once its node is gone and the others can be heard.
+/// How long a partition may be without a leader once its node is gone and the others are reachable.
 const MISSED_WITHIN: Micros = 800 * MS;
 /// How often it is looked whether descendants have ended.
 const LOOK_EVERY: Micros = 200 * MS;
@@ -90,9 +88,9 @@ pub struct Report {
 /// A run that found something.
 #[derive(Debug, Clone)]
 pub struct Failure {
-    /// What.
+    /// The violated invariant.
     pub violation: Violation,
-    /// When.
+    /// The simulated time of the violation.
     pub at: Micros,
     /// The trace up to there.
     pub report: Report,
@@ -121,7 +119,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     };
     match played {
         Ok(()) => Ok(report(&world)),
-        // Its rows are ahead of what is left of its log: it stays away until somebody replaces it.
+        // Its rows are ahead of what is left of its log: it stays away until it is replaced.
         Err(violation) if violation.invariant == violation::NOTICED => {
             world.marks.reach("rotted replica refused to open");
             Ok(report(&world))
@@ -238,7 +236,8 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// StalledLeaderGivesWay: a partition whose leader's disk hangs goes on without it, though its node is heard.
+/// StalledLeaderGivesWay: a partition whose leader's disk hangs goes on without it, though its node
+/// is reachable.
 fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let is_played = world.setup.seed % 5 == 1 && has_a_spare_voter(world, partition);
@@ -334,7 +333,7 @@ pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Whoever removes an orchestration with all below it leaves none of them, whichever execution began it.
+/// Checks that a recursive purge removes the descendants of every execution.
 fn removals_reach_all(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(left) = world.left_below_removed() {
@@ -359,12 +358,12 @@ fn every_tick_fires(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     let rested = world.run(until, World::tickers_rest)?;
     require(rested, "TicksFireOnce", || "some schedule has no end".to_owned())?;
-    // The last run may still be on its way to another partition.
+    // The last run may still be in flight to another partition.
     world.run(world.now + 500 * MS, |_| false)?;
     world.look_at_ticks()
 }
 
-/// Nothing large is kept that nothing names, once its time is over.
+/// Checks that unreferenced payloads are deleted when they expire.
 fn payloads_are_named(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while world.idle_payloads()? != Some(0) {
@@ -390,7 +389,7 @@ fn everything_is_told(world: &mut World) -> Result<(), Violation> {
     }
 }
 
-/// What each replica is, for whoever has to find out which one lags.
+/// Describes each replica's position, to diagnose lag.
 pub(crate) fn positions(world: &World) -> String {
     let of_node = |(node, state): (usize, &Node)| {
         let residents = state.process.iter().flat_map(|process| &process.residents);

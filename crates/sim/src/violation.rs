@@ -24,5 +24,5 @@ pub fn require(
     if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
-/// Not a violation: damage that nothing can mend was noticed, and the run ends there.
+/// Not a violation: unrepairable corruption was detected, which ends the run.
 pub const NOTICED: &str = "DamageIsNoticed";

@@ -1,8 +1,8 @@
-//! One run of a whole cluster: nodes join, a hub is created and used, things go wrong, and then all must
-//! become what the catalog says; after a power cut of all, once more. On some seeds the catalog stands still
-//! from before the hub is used until all work has ended.
+//! One run with a control plane: nodes join, a hub is created and used under faults, and the
+//! cluster must converge on the catalog, then again after a power failure on all nodes.
 //!
-//! Not here: runs of partitions alone (`scenario`), whose nodes have a replica of each.
+//! On some seeds the catalog is paused for the entire workload. `scenario` runs partitions without
+//! a control plane, with a replica on every node.
 
 use platform::fault::{Restart, SimEntropy};
 
@@ -22,7 +22,7 @@ const LOOK_EVERY: Micros = 100 * MS;
 /// For how long a catalog that is halted has stood still when the first client begins.
 const HALTED_BEFORE: Micros = 4 * LEASE;
 
-/// Whether a seed's catalog is halted. No errand of a whole cluster has these seeds.
+/// Whether a seed's catalog is halted. No auxiliary workload of a whole cluster has these seeds.
 fn halts_catalog(seed: u64) -> bool {
     seed % 11 == 1
 }
@@ -98,7 +98,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Once the catalog has all its replicas, they hear each other no more; how far it had committed.
+/// Disconnects the catalog's replicas once all exist, and returns its commit index.
 fn halt_catalog(world: &mut World) -> Result<u64, Violation> {
     settles(world)?;
     world.catalog_mute_until = Micros::MAX;

@@ -26,13 +26,13 @@ const EVERY: Micros = 8 * MS;
 /// How long a change of members may take.
 const CHANGED_WITHIN: Micros = 500 * MS;
 
-/// See the file's header.
+/// Keeps a voter down until the witness is full, then checks that the group recovers.
 pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     if !world.setup.witness || world.setup.limits().behind_bytes_max == u64::MAX {
         return Ok(());
     }
     want_all(world)?;
-    // All at once: the leader has sent them before it hears that the witness is full.
+    // All at once: the leader has sent them before it learns that the witness is full.
     (0..REQUESTS).for_each(|_| ask(world));
     world.run(world.now + EVERY, |_| false)?;
     let has_room = keep_asking(world, has_room)?;

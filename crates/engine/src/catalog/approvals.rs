@@ -20,13 +20,15 @@ use crate::time::Timestamp;
 const GRAVE: [&str; 3] = ["purge", "force-lease", "let-every-site-work"];
 /// Seconds until nobody may do what was asked for.
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
-/// Deeds that wait at once.
+/// Maximum pending approvals.
 const APPROVALS_MAX: usize = 100;
-/// So many of them may be one person's and not approved yet: nobody leaves others no room to ask.
+/// Maximum unapproved requests per requester, so that one cannot exhaust the limit.
 const APPROVALS_OF_ONE_MAX: usize = 10;
-/// So many may be about one thing: who has a say in one task hub leaves room for the others, whatever names he has.
+/// Maximum requests per target, so that one hub's administrator cannot exhaust the limit under many
+/// names.
 const APPROVALS_ON_ONE_MAX: usize = 20;
-/// The edition from which on that holds, and approvals end when one of their two persons is revoked.
+/// The first edition in which that holds, and approvals end when one of their two persons is
+/// revoked.
 const PERSONAL_SINCE: u32 = 4;
 
 /// Approves what another has asked for.
@@ -37,7 +39,7 @@ pub struct Approve {
     pub number: u64,
 }
 
-/// A deed that somebody wants to do.
+/// A request for two-person approval.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Approval {
     /// Never given twice.
@@ -52,7 +54,7 @@ pub struct Approval {
     /// On what.
     #[prost(string, tag = "4")]
     pub on: String,
-    /// How.
+    /// The operation's parameters, as the audit log shows them.
     #[prost(string, tag = "5")]
     pub detail: String,
     /// Until when it may be done.
@@ -65,8 +67,7 @@ pub struct Approval {
 
 impl Row for Approval {}
 
-/// Whether a command needs a second person where the charter says so; to let one person alone do such things again
-/// does too.
+/// Whether a command is subject to two-person approval. Disabling the rule is, too.
 fn is_grave(command: &Command) -> bool {
     if let Command::RecordAuditEvent(note) = command {
         return GRAVE.contains(&&*note.verb);
@@ -81,7 +82,7 @@ fn is_grave(command: &Command) -> bool {
 }
 
 impl State<'_> {
-    /// Whether somebody may do something now. If not, another person is asked from now on.
+    /// Whether the caller may proceed. If not, opens an approval request.
     pub(super) fn is_approved(
         &mut self,
         by: &str,
@@ -128,7 +129,7 @@ impl State<'_> {
         Ok(false)
     }
 
-    /// What somebody has asked for or approved does not outlast his revocation.
+    /// Drops the requests and approvals of a revoked credential.
     pub(super) fn forget_approvals_of(&mut self, name: &str) -> Loaded<()> {
         if self.charter().edition() < PERSONAL_SINCE {
             return Ok(());
@@ -142,7 +143,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Somebody approves what another wants to do.
+    /// Approves another caller's request.
     pub(super) fn approve(&mut self, by: &str, number: u64) -> Loaded<Result<Approval, Refusal>> {
         let key = approval_key(number);
         let row: Option<Approval> = self.tx.get(&key)?;
@@ -158,7 +159,7 @@ impl State<'_> {
     }
 }
 
-/// Deeds that wait for a second person, or were approved and not done yet. Some may be over.
+/// Requests that await approval or execution, possibly including expired ones.
 pub fn approvals(rows: &WorkingSet) -> Result<Vec<Approval>, Needs> {
     let page = Transaction::new(rows).range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())

@@ -18,117 +18,117 @@ use crate::partition::command::RequestId;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// Bytes of what a deed is about, and of its details.
+/// Size limit of an audit event's target and detail.
 const TEXT_BYTES_MAX: usize = 4_096;
-/// Bytes in which a command is told: twice what the longest list of task hubs takes.
+/// Size limit of a command's description: twice the longest list of task hubs.
 const DETAIL_BYTES_MAX: usize = 8 << 10;
 
-/// A command with the name of who gave it: it is written down.
+/// A command and its actor, to be recorded in the audit log.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Audited {
-    /// Who, see [`is_node_name`].
+    /// The actor's name; see [`is_node_name`].
     #[prost(string, tag = "1")]
     pub by: String,
-    /// What; none that has a name already.
+    /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62"
     )]
     pub command: Option<Command>,
-    /// By which it is known when it is sent again; a step of a plan has none. From edition 3 on.
+    /// Identifies retries; absent for a plan step. Needs edition 3.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
 }
 
-/// Something that was done elsewhere, or is about to be.
+/// Records an operation that was or will be executed outside the catalog.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RecordAuditEvent {
     /// What was done, such as `purge`.
     #[prost(string, tag = "1")]
     pub verb: String,
-    /// On what.
+    /// The operation's target.
     #[prost(string, tag = "2")]
     pub on: String,
-    /// How.
+    /// The operation's parameters.
     #[prost(string, tag = "3")]
     pub detail: String,
 }
 
-/// What came of a deed. Numbers are never used again.
+/// The outcome of an audited operation. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Outcome {
-    /// It was done.
+    /// The operation was executed.
     Done = 1,
-    /// It was so already.
+    /// The requested state already held.
     Unchanged = 2,
     /// It was refused, and nothing changed.
     Refused = 3,
-    /// It needs a second person, who is asked.
+    /// The operation awaits two-person approval.
     Asked = 4,
 }
 
-/// One deed.
+/// An event in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditEventView {
     /// Counted from 1, without a gap.
     pub number: u64,
-    /// When, to the microsecond: as it is shown.
+    /// Log time, at the displayed precision of one microsecond.
     pub at: Timestamp,
-    /// Who.
+    /// The actor's name.
     pub by: String,
-    /// What.
+    /// The operation, such as `purge`.
     pub verb: String,
-    /// On what.
+    /// The operation's target.
     pub on: String,
-    /// How.
+    /// The operation's parameters.
     pub detail: String,
-    /// What came of it.
+    /// Whether the operation took effect.
     pub outcome: Outcome,
-    /// Over all of this and the hash before.
+    /// Hash of these fields and the previous event's hash.
     pub hash: Bytes,
 }
 
-/// Some deeds, and where the log ends.
+/// A page of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditPage {
-    /// In order.
+    /// Events in ascending order.
     pub deeds: Vec<AuditEventView>,
-    /// The last of all.
+    /// The end of the whole log.
     pub last: Link,
 }
 
-/// A place in the log: a deed's number and hash. The default is before the first.
+/// A position in the hash chain. The default precedes the first event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Link {
-    /// The deed's number.
+    /// The event's number.
     pub number: u64,
     /// Its hash.
     pub hash: Bytes,
 }
 
-/// A [`Link`] in short: enough to tell two logs apart that have forked by accident.
+/// An abbreviated [`Link`], sufficient to detect an accidental fork.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct AuditCheckpoint {
-    /// The deed's number; 0 before the first.
+    /// The event's number; 0 before the first.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// The beginning of its hash.
+    /// A prefix of the event's hash.
     #[prost(fixed64, tag = "2")]
     hash: u64,
 }
 
 impl AuditCheckpoint {
-    /// Of the deed with that number and hash.
+    /// Abbreviates the event with this number and hash.
     pub fn new(number: u64, hash: &[u8]) -> Self {
         Self { number, hash: hash.first_chunk().copied().map_or(0, u64::from_be_bytes) }
     }
 }
 
-/// A deed does not follow the one before: the log was changed.
+/// The hash chain is broken: the log was modified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Broken {
-    /// The number at which it shows.
+    /// The event number at which verification failed.
     pub number: u64,
 }
 
@@ -141,7 +141,7 @@ impl fmt::Display for Broken {
 impl std::error::Error for Broken {}
 
 impl Link {
-    /// The place behind `deed`, if that is the next one and as it was written.
+    /// Verifies that `deed` is the unmodified next event, and returns its position.
     pub fn follow(&self, deed: &AuditEventView) -> Result<Self, Broken> {
         let next = Self { number: self.number + 1, hash: hash(&self.hash, deed) };
         let is_next = deed.number == next.number && deed.hash == next.hash;
@@ -149,7 +149,7 @@ impl Link {
     }
 }
 
-/// Each part with its length before it, so that no two deeds have the same bytes.
+/// Fields are length-prefixed, so distinct events have distinct encodings.
 fn hash(before: &[u8], deed: &AuditEventView) -> Bytes {
     let AuditEventView { number, at, by, verb, on, detail, outcome, hash: _ } = deed;
     let numbers =
@@ -165,10 +165,10 @@ fn hash(before: &[u8], deed: &AuditEventView) -> Bytes {
 }
 
 impl State<'_> {
-    /// Carries a command out and writes down who gave it.
+    /// Executes a command and appends its audit event.
     pub(super) fn audited(&mut self, audited: &Audited) -> Loaded<Reply> {
         let Some(command) = &audited.command else { return Ok(Reply::Refused(Refusal::Invalid)) };
-        // What is refused is written down too, for good.
+        // Refused commands are also recorded permanently.
         let fits = |(_, on, detail): &(String, String, String)| {
             is_node_name(&audited.by) && on.len() <= TEXT_BYTES_MAX && detail.len() <= DETAIL_BYTES_MAX
         };
@@ -189,7 +189,8 @@ impl State<'_> {
         } else {
             Reply::Refused(Refusal::NeedsApproval)
         };
-        // Who has a join token asks as often as he likes, and only here is it known which time let him in.
+        // A join token's holder may retry freely, and only this code knows which attempt added the
+        // node.
         if matches!(command, Command::RegisterNode(_)) && self.meta.nodes == nodes {
             return Ok(reply);
         }
@@ -217,8 +218,8 @@ impl State<'_> {
     }
 }
 
-/// A command as the audit log tells it: verb, what it is about, and how. The words are part of stored
-/// hashes and never change. `None`: it cannot be written down.
+/// A command's audit verb, target and detail, or `None` if it cannot be audited. These strings are
+/// hashed into stored rows and must never change.
 fn deed(command: &Command) -> Option<(String, String, String)> {
     let plain = |verb: &str, on: &str| Some((verb.to_owned(), on.to_owned(), String::new()));
     match command {
@@ -282,8 +283,8 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::BeginRestore(job) => Some(job.audit_text()),
         Command::UpdateRestore(update) => update.audit_text(),
         Command::Approve(approve) => plain("approve", &approve.number.to_string()),
-        // Nodes add to a receipt, an edition follows from what they say, and a plan's steps are written down one by one.
-        // Reports come every few seconds, and change nothing but verdicts.
+        // Receipt additions and edition raises are automatic, and plan steps are audited
+        // individually. Health reports arrive every few seconds and affect only verdicts.
         Command::Audited(_)
         | Command::ReportHealth(_)
         | Command::WithdrawReport(_)
@@ -294,7 +295,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
 }
 
 impl AuditEventView {
-    /// What it is about by name, where that was written down as the number of one of these hubs or nodes.
+    /// The target's name, if it was recorded as the id of one of these hubs or nodes.
     pub fn on_by_name(&self, hubs: &[super::HubView], nodes: &[super::NodeView]) -> Option<String> {
         let hub =
             |number: &str| hubs.iter().find(|hub| number.parse() == Ok(hub.id.0)).map(|hub| hub.name.clone());
@@ -323,7 +324,7 @@ fn granted(command: &CreateCredential) -> String {
     format!("roles {} hubs {hubs}{app}", listed(&command.roles))
 }
 
-/// Deeds after a number, and where the log ends.
+/// Returns the events after number `after`, and the end of the log.
 pub fn deeds(rows: &WorkingSet, after: u64, limit: usize) -> Result<AuditPage, Needs> {
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
@@ -356,7 +357,7 @@ mod tests {
         link.hash.clone()
     }
 
-    /// The number at which a change shows; `None`: it is not noticed.
+    /// The event number at which tampering is detected, if it is.
     fn noticed(deeds: &[AuditEventView], last: &Link) -> Option<u64> {
         let end = deeds.iter().try_fold(Link::default(), |link, deed| link.follow(deed));
         match end {

@@ -45,7 +45,7 @@ pub enum Command {
     /// Bring a deleted hub back.
     #[prost(message, tag = "12")]
     UndeleteHub(UndeleteHub),
-    /// Remove a deleted hub for good.
+    /// Remove a deleted hub permanently.
     #[prost(message, tag = "13")]
     RemoveHub(RemoveHub),
     /// A node joins, or says again who it is.
@@ -54,13 +54,13 @@ pub enum Command {
     /// Give a node no more work, or take that back.
     #[prost(message, tag = "15")]
     SetNodeState(SetNodeState),
-    /// Take a node that holds nothing out of the cluster for good.
+    /// Take a node that holds nothing out of the cluster permanently.
     #[prost(message, tag = "16")]
     RemoveNode(RemoveNode),
     /// Say on which nodes a partition's replicas are to be.
     #[prost(message, tag = "17")]
     PlaceReplicas(PlaceReplicas),
-    /// Send a hub's lease on its way to a site.
+    /// Starts moving a hub's lease to a site.
     #[prost(message, tag = "18")]
     MoveLease(MoveLease),
     /// Every partition has the epoch of a move: the lease is where it went.
@@ -72,16 +72,16 @@ pub enum Command {
     /// A lease stays at a site that is gone, or its site is back.
     #[prost(message, tag = "21")]
     NoteOwner(NoteOwner),
-    /// A hub could go back to the site that it prefers and waits for somebody's word, or has it.
+    /// Proposes or approves a failback.
     #[prost(message, tag = "22")]
     NoteReturn(NoteReturn),
     /// Add to a receipt whose writes nobody knows the outcome of.
     #[prost(message, tag = "23")]
     RecordUnknownWrites(RecordUnknownWrites),
-    /// Let somebody in who proves who he is.
+    /// Creates a credential.
     #[prost(message, tag = "30")]
     CreateCredential(CreateCredential),
-    /// Let him in no more.
+    /// Revokes a credential.
     #[prost(message, tag = "31")]
     RemoveCredential(RemoveCredential),
     /// Write down what is done elsewhere; only with the name of who does it.
@@ -137,13 +137,13 @@ pub struct CreateHub {
     /// Its name, see [`super::is_hub_name`].
     #[prost(string, tag = "1")]
     pub name: String,
-    /// How many partitions it has, for ever.
+    /// How many partitions it has, forever.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     /// Random, [`super::HUB_KEY_BYTES`]: signs completion tokens.
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    /// When its activities may run, for ever.
+    /// When its activities may run, forever.
     #[prost(enumeration = "Mode", tag = "4")]
     pub mode: i32,
     /// Which loss it is to survive.
@@ -220,7 +220,7 @@ pub struct UndeleteHub {
     pub drained: Vec<String>,
 }
 
-/// Removes a deleted hub for good.
+/// Removes a deleted hub permanently.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveHub {
     /// Its name.
@@ -255,7 +255,7 @@ pub struct RegisterNode {
     /// 0: it has no number yet. Else the node of this number has started again, or moved.
     #[prost(uint64, tag = "8")]
     pub id: u64,
-    /// Of hubs' partitions it keeps the log alone, as a witness. For good.
+    /// The node hosts only witness replicas of hub partitions. Cannot be changed.
     #[prost(bool, tag = "9")]
     pub witness: bool,
 }
@@ -264,7 +264,7 @@ pub struct RegisterNode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeState {
-    /// Replicas.
+    /// The node accepts replicas.
     Active = 0,
     /// Nothing more: what it holds is to go elsewhere.
     Draining = 1,
@@ -281,12 +281,13 @@ pub struct SetNodeState {
     /// Not [`NodeState::Removed`]: that is [`RemoveNode`].
     #[prost(enumeration = "NodeState", tag = "2")]
     pub state: i32,
-    /// The version of the charter at which it was found to be safe; at another it is refused.
+    /// The version of the cluster settings at which it was found to be safe; at another it is
+    /// refused.
     #[prost(uint64, optional, tag = "3")]
     pub version: Option<u64>,
 }
 
-/// Takes a node out of the cluster for good.
+/// Takes a node out of the cluster permanently.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveNode {
     /// Which node.

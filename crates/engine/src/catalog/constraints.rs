@@ -41,8 +41,8 @@ impl PlacementPolicy {
         (!self.required.is_empty() && !is_in(&self.required)).then_some("outside the required domains")
     }
 
-    /// [`Self::bars`], and a node that does not say where it is, since that may be an invalid domain. For whoever
-    /// chooses nodes: `apply` goes on accepting what earlier versions have chosen.
+    /// Like [`Self::bars`], but also excludes a node with an unspecified domain, which might be a
+    /// forbidden one. For placement only: `apply` still accepts the choices of earlier versions.
     pub fn keeps_off(&self, fault_domain: &str) -> Option<&'static str> {
         let may_be_invalid = fault_domain.is_empty() && !self.invalid.is_empty();
         self.bars(fault_domain)
@@ -123,7 +123,8 @@ pub struct SetReplication {
     /// With how few it can do.
     #[prost(uint32, tag = "4")]
     pub min: u32,
-    /// The version of the charter that it was worked out at, if it is to count only at that one.
+    /// The version of the cluster settings that it was worked out at, if it is to count only at
+    /// that one.
     #[prost(uint64, optional, tag = "5")]
     pub version: Option<u64>,
 }

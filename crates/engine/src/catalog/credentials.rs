@@ -19,7 +19,7 @@ pub const SECRET_HASH_BYTES: usize = 32;
 /// Task hubs that one credential names.
 const HUBS_MAX: usize = 64;
 
-/// What somebody is let in for. Numbers are never used again.
+/// A credential's role. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Role {
@@ -37,7 +37,7 @@ pub enum Role {
     SecurityAdmin = 6,
 }
 
-/// Lets somebody in.
+/// Creates a credential.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CreateCredential {
     /// What the holder is called from now on, see [`is_node_name`].
@@ -60,10 +60,10 @@ pub struct CreateCredential {
     pub app: String,
 }
 
-/// Lets somebody in no more.
+/// Revokes a credential.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveCredential {
-    /// Whom.
+    /// The credential to revoke.
     #[prost(string, tag = "1")]
     pub name: String,
 }
@@ -83,7 +83,8 @@ pub struct CredentialView {
     pub created: Timestamp,
     /// When it is over, if it ever is.
     pub expires: Option<Timestamp>,
-    /// The app that its holder's workers are of: never empty, and two have the same only if somebody said so.
+    /// The app of the holder's workers. Never empty, and shared between credentials only if set
+    /// explicitly.
     pub app: String,
 }
 

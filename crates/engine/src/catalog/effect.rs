@@ -20,7 +20,7 @@ pub enum Effect {
     Close(HubId),
     /// Its data goes.
     Remove(HubId),
-    /// The answer to whoever asked.
+    /// The reply to the caller.
     Reply(Reply),
 }
 
@@ -35,7 +35,7 @@ pub enum Reply {
     Done(HubView),
     /// It was so already.
     Unchanged(HubView),
-    /// The hub is gone for good.
+    /// The hub is gone permanently.
     Removed(HubId),
     /// The node as it is now, or as it was when it was removed.
     Node(NodeView),
@@ -49,7 +49,7 @@ pub enum Reply {
     Refused(Refusal),
 }
 
-/// A normal "no". Numbers are never used again.
+/// A normal "no". Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Refusal {
@@ -57,7 +57,7 @@ pub enum Refusal {
     NotFound = 1,
     /// A hub of this name exists.
     Exists = 2,
-    /// A deleted hub has this name: bring it back, or remove it for good.
+    /// A deleted hub has this name: bring it back, or remove it permanently.
     Deleted = 3,
     /// Only a deleted hub can be removed.
     NotDeleted = 4,
@@ -65,7 +65,7 @@ pub enum Refusal {
     Invalid = 5,
     /// No node has this number.
     NodeNotFound = 6,
-    /// The node of this number was removed for good.
+    /// The node of this number was removed permanently.
     NodeRemoved = 7,
     /// Another node has this name.
     NodeExists = 8,
@@ -85,15 +85,15 @@ pub enum Refusal {
     PlacementInvalid = 14,
     /// The lease is of another version by now, or another move is under way than was meant.
     LeaseChanged = 15,
-    /// The lease is on its way, and this has to wait until it is there or given up.
+    /// A lease move must first complete or be aborted.
     LeaseMoving = 16,
-    /// The lease is at that site, or on its way there.
+    /// The lease is at that site, or moving there.
     LeaseThere = 17,
     /// The text, the policy or the cause is not allowed.
     LeaseInvalid = 18,
     /// No node that could lead is at this site.
     SiteUnknown = 19,
-    /// The site is not to have the hub until somebody says so.
+    /// The site is drained for this hub.
     SiteDrained = 20,
     /// Nobody has proposed that the hub goes back, or too long ago.
     ReturnNotProposed = 21,

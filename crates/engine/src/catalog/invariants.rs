@@ -45,9 +45,10 @@ pub enum Violation {
     LeaseEpochsRise(String),
     /// There are not as many credentials as are counted.
     CredentialsAreCounted(String),
-    /// A deed does not follow the one before, or the last one is another than is kept.
+    /// An audit event does not chain to its predecessor, or the last one differs from the stored
+    /// head.
     DeedsAreChained(String),
-    /// A deed was changed, or is gone.
+    /// An audit event was changed or deleted.
     DeedsStay(String),
 }
 

@@ -70,7 +70,7 @@ pub const HUB_NAME_CHARS_MAX: usize = 64;
 pub const NODES_MAX: u32 = 1_000;
 /// Replicas of a partition: more make a majority no safer, and each entry slower.
 pub const REPLICAS_MAX: usize = 9;
-/// Numbers of replicas from here on are those of witnesses: what a replica is, its number says for good.
+/// Witness replica ids start here, so an id permanently determines the replica's kind.
 pub const WITNESSES_FROM: u64 = 1_000_000_000_000;
 /// Replicas that a partition should have where its hub does not say: one may fail, and is replaced.
 pub const REPLICAS_TARGET: u32 = 3;

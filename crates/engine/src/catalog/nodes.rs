@@ -194,8 +194,7 @@ fn said(command: &RegisterNode) -> NodeRow {
     }
 }
 
-/// Nodes after `after`, in order of their numbers. Removed ones are not among them: whoever knows of a
-/// higher number and misses one knows that it was removed.
+/// Nodes after `after`, in id order. A gap in the ids means a removed node.
 pub fn nodes(rows: &WorkingSet, after: Option<NodeId>, limit: usize) -> Result<Vec<NodeView>, Needs> {
     let all = Range::all(KeyBuilder::room(rows::NODE), limit);
     let from = after.map_or_else(|| all.from.clone(), |after| node_key(after.0).next());

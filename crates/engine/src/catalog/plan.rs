@@ -14,7 +14,7 @@ use crate::rows::Loaded;
 /// Changes of one plan.
 const STEPS_MAX: usize = 10_000;
 
-/// See the file's header.
+/// Applies all steps of a plan, or none.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ApplyPlan {
     /// By which it is known again.

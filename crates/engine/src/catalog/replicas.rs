@@ -59,7 +59,7 @@ impl State<'_> {
 
     /// Gives each partition of a new hub its first replicas; how many partitions that were.
     pub(super) fn place_first(&mut self, hub: HubId, placements: &[Placed]) -> Loaded<u32> {
-        // All at once: each row that is missed begins the whole command anew.
+        // Request all rows at once, because each miss restarts the command.
         self.tx.want((0..).map(PartitionId).zip(placements).flat_map(|(partition, placed)| {
             let on = placed.nodes.iter().map(move |node| placed_key(*node, hub, partition));
             on.chain([placement_key(hub, partition)])

@@ -36,7 +36,7 @@ pub(crate) const RESTORE: u8 = 0xd6;
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct CatalogRow {
-    /// The last hub number given. Invariant: never falls, so no number is given twice.
+    /// The last hub number given. Invariant: never decreases, so no number is given twice.
     #[prost(uint32, tag = "1")]
     pub(crate) hubs: u32,
     #[prost(uint64, tag = "2")]
@@ -48,20 +48,22 @@ pub(crate) struct CatalogRow {
     /// Invariant: the wrapping sum of `row_digest` over all other rows.
     #[prost(uint64, tag = "5")]
     pub(crate) digest: u64,
-    /// The last node number given. Invariant: never falls; a number up to it without a row was removed.
+    /// The last node number given. Invariant: never decreases; a number up to it without a row was
+    /// removed.
     #[prost(uint64, tag = "6")]
     pub(crate) nodes: u64,
     /// How many nodes there are.
     #[prost(uint32, tag = "7")]
     pub(crate) nodes_now: u32,
-    /// The last replica number given, in all groups. 0: none but the 1 that each group without a row has.
-    /// Invariant: never falls.
+    /// The last replica number given, in all groups. 0: none but the 1 that each group without a
+    /// row has. Invariant: never decreases.
     #[prost(uint64, tag = "8")]
     pub(crate) replicas: u64,
     /// How many credentials there are.
     #[prost(uint32, tag = "30")]
     pub(crate) credentials: u32,
-    /// The last deed's number. Invariant: never falls, and there is a row for each number up to it.
+    /// The last audit event's number. Invariant: never falls, and there is a row for each number up
+    /// to it.
     #[prost(uint64, tag = "31")]
     pub(crate) deeds: u64,
     /// Its hash.
@@ -73,7 +75,7 @@ pub(crate) struct CatalogRow {
     /// The token of the last plan that was applied.
     #[prost(bytes = "bytes", tag = "41")]
     pub(crate) plan: Bytes,
-    /// The last number of a deed that needs a second person. Invariant: never falls.
+    /// The last approval request number. Invariant: never decreases.
     #[prost(uint64, tag = "42")]
     pub(crate) approvals: u64,
     /// The id under which catalog snapshots are stored. It never changes once set.
@@ -306,7 +308,7 @@ impl CredentialRow {
     }
 }
 
-/// One deed; its key is its number.
+/// An audit event, keyed by its number.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct AuditEventRow {
     #[prost(uint64, tag = "1")]

@@ -24,37 +24,38 @@ use crate::catalog::{
 };
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// What this program knows: all that [`since`] names, and what a constant `…_SINCE` holds back elsewhere.
+/// The highest cluster version that this build supports. [`since`] and the `…_SINCE` constants gate
+/// features on it.
 pub const EDITION: u32 = 5;
-/// The first edition: all that a cluster uses until its nodes have agreed on a later one. Nodes of edition 2 name
-/// this one when they ask to join.
+/// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
+/// when joining.
 pub const EDITION_OLDEST: u32 = 1;
-/// The edition from which on a change may have a request id: an older node would do it twice.
+/// First edition with request ids on changes. An older node would execute a retry again.
 pub const REQUESTS_SINCE: u32 = 3;
-/// The edition from which on a policy may go on naming a site that has no node any more.
+/// First edition in which a policy may keep a site that no longer has nodes.
 pub const KEEPS_SITES_SINCE: u32 = 4;
-/// The edition from which on a hub that is brought back is kept from drained sites.
+/// First edition that keeps an undeleted hub off drained sites.
 pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 
-/// See the file's header.
+/// The cluster version, change lock and approval rule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ClusterSettings {
-    /// What all nodes know; 0 is 1, as it was before there were editions.
+    /// The edition that all nodes support. 0, in data that predates editions, means 1.
     #[prost(uint32, tag = "1")]
     pub agreed: u32,
-    /// How often something has changed that a plan says. Counted from edition 2 on.
+    /// Counts changes to the state that plans manage, from edition 2 on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// Whether hubs and nodes are changed only by plans.
     #[prost(enumeration = "Lock", tag = "3")]
     pub lock: i32,
-    /// Whether the gravest deeds need a second person.
+    /// Whether dangerous operations need two-person approval.
     #[prost(bool, tag = "4")]
     pub needs_approval: bool,
-    /// The last number that a node was given. In answers only, and 0 in those of an older node.
+    /// The last allocated node id. Set only in query results; 0 from an older node.
     #[prost(uint64, tag = "5")]
     pub last_node: u64,
-    /// Where the audit log ends. In answers only, and not in those of an older node.
+    /// The end of the audit log. Set only in query results; absent from an older node.
     #[prost(message, optional, tag = "6")]
     pub last_deed: Option<AuditCheckpoint>,
     /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
@@ -62,43 +63,43 @@ pub struct ClusterSettings {
     pub backup_generation: u64,
 }
 
-/// Whether hubs and nodes are changed only by plans. Numbers are never used again.
+/// Whether hubs and nodes are changed only by plans. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Lock {
-    /// No: whoever may change them does.
+    /// Direct changes are allowed.
     Open = 0,
-    /// Yes.
+    /// Changes require a plan.
     Locked = 1,
-    /// It was, and somebody has broken the lock in an emergency.
+    /// An operator overrode the lock in an emergency.
     Broken = 2,
 }
 
 impl ClusterSettings {
-    /// What all nodes know.
+    /// The cluster version that all nodes support.
     pub fn edition(&self) -> u32 {
         self.agreed.max(1)
     }
 }
 
-/// All nodes know a later edition.
+/// Raises the cluster version once all nodes support it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RaiseEdition {
-    /// Which.
+    /// The new edition.
     #[prost(uint32, tag = "1")]
     pub to: u32,
-    /// Who has said so. Another that has joined meanwhile may not know it.
+    /// The nodes that confirmed support. One that has joined since may lack it.
     #[prost(uint64, repeated, tag = "2")]
     pub nodes: Vec<u64>,
 }
 
-/// Says what is to hold; only within a plan.
+/// Sets the change lock and approval rule. Valid only within a plan.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SetClusterSettings {
     /// Whether hubs and nodes are changed only by plans: not [`Lock::Broken`].
     #[prost(enumeration = "Lock", tag = "1")]
     pub lock: i32,
-    /// Whether the gravest deeds need a second person.
+    /// Whether dangerous operations need two-person approval.
     #[prost(bool, tag = "2")]
     pub needs_approval: bool,
 }
@@ -111,7 +112,7 @@ pub struct BreakLock {
     pub reason: String,
 }
 
-/// The edition from which on a command may be used.
+/// The first edition in which a command may be used.
 pub fn since(command: &Command) -> u32 {
     since_carried_out(command).max(if command.request().is_some() { REQUESTS_SINCE } else { EDITION_OLDEST })
 }
@@ -126,7 +127,7 @@ fn since_carried_out(command: &Command) -> u32 {
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })
         | Command::SetPlacementPolicy(_)
         | Command::ReportHealth(_) | Command::WithdrawReport(_) | Command::SetNodeCapacity(_) => 3,
-        // An older node would carry out the steps that it knows.
+        // An older node would execute the steps that it knows.
         Command::ApplyPlan(plan) => plan.steps.iter().flat_map(|step| &step.command).map(since).fold(2, u32::max),
         Command::CreateHub(CreateHub { policy: Some(_), .. })
         | Command::SetClusterSettings(_)
@@ -156,7 +157,7 @@ fn since_carried_out(command: &Command) -> u32 {
     }
 }
 
-/// Whether a command changes what plans say.
+/// Whether a command changes state that plans manage.
 pub(super) fn is_planned(command: &Command) -> bool {
     matches!(
         command,
@@ -210,7 +211,7 @@ impl State<'_> {
     }
 }
 
-/// What holds for the whole cluster.
+/// Returns the cluster settings.
 pub fn charter(rows: &WorkingSet) -> Result<ClusterSettings, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
     let last_deed = Some(AuditCheckpoint::new(meta.deeds, &meta.deeds_hash));

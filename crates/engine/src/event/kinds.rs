@@ -79,7 +79,7 @@ pub struct ExecutionCompleted {
     pub failure_details: Option<FailureDetails>,
 }
 
-/// Somebody wants the instance to end.
+/// Termination of the instance was requested.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionTerminated {
     /// JSON text; absent is not empty.

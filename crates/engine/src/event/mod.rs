@@ -46,7 +46,7 @@ pub enum EventKind {
     /// An execution has ended; shown to people only.
     #[prost(message, tag = "4")]
     ExecutionCompleted(ExecutionCompleted),
-    /// Somebody wants the instance to end.
+    /// Termination of the instance was requested.
     #[prost(message, tag = "5")]
     ExecutionTerminated(ExecutionTerminated),
     /// An activity was scheduled.

@@ -1,10 +1,11 @@
-//! What can be asked of a partition, grouped by who asks, because the origin decides how a
-//! duplicate is recognised: a client by request id, a worker by its token, a peer by sequence
+//! Partition commands, grouped by origin.
+//!
+//! The origin determines deduplication: clients by request id, workers by token, peers by sequence
 //! number, the leader by epoch.
 //!
-//! These types are also the log's format (version 1): field numbers are never reused. A command is
-//! validated where it is built (`ingress`); `apply` trusts its shape and refuses, as data,
-//! what the state does not allow.
+//! These types are also the log format (version 1): field numbers are never reused. `ingress`
+//! validates a command when it builds it. `apply` assumes that it is well formed, and returns a
+//! refusal if the state does not allow it.
 
 pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 
@@ -30,7 +31,7 @@ pub struct Entry {
     /// When the leader proposed it: `max(previous at, leader's clock)`.
     #[prost(message, required, tag = "1")]
     pub at: Moment,
-    /// The edition that all nodes knew then, by whose rules it is applied for ever; 0: one before 4.
+    /// The edition that all nodes knew then, by whose rules it is applied forever; 0: one before 4.
     #[prost(uint32, tag = "2")]
     pub edition: u32,
     /// What is asked.
@@ -85,7 +86,7 @@ pub enum Command {
     /// Client: remove a finished instance.
     #[prost(message, tag = "15")]
     Purge(Purge),
-    /// Client: begin an ended instance anew.
+    /// Client: restart a finished instance.
     #[prost(message, tag = "18")]
     Restart(Restart),
     /// Client: let a failed instance try its failed steps again.
@@ -100,7 +101,7 @@ pub enum Command {
     /// Client: remove an entity's state.
     #[prost(message, tag = "21")]
     DeleteEntity(DeleteEntity),
-    /// Client: take a lock from whoever has ended without giving it back.
+    /// Client: release a lock whose holder ended without unlocking.
     #[prost(message, tag = "25")]
     ReleaseLock(ReleaseLock),
     /// Client: bring a stuck entity back.
@@ -112,7 +113,7 @@ pub enum Command {
     /// Client: pause, resume, trigger or delete a schedule.
     #[prost(message, tag = "27")]
     ChangeSchedule(ChangeSchedule),
-    /// Client: a part of a large text, ahead of the command that names it.
+    /// Client: a part of a large payload, ahead of the command that names it.
     #[prost(message, tag = "28")]
     StorePayload(StorePayload),
     /// Client: hold a singleton, or let it go.
@@ -298,7 +299,7 @@ pub struct Purge {
     /// Children too.
     #[prost(bool, tag = "3")]
     pub recursive: bool,
-    /// Set where it was found by a filter: it may have ended anew since. From edition 3 on.
+    /// Set where it was found by a filter: it may have ended again since. From edition 3 on.
     #[prost(message, optional, tag = "4")]
     pub only: Option<PurgeFilter>,
     /// Who asks. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
@@ -376,7 +377,8 @@ pub struct CompleteOrchestrationTurn {
     pub lock_way: i32,
 }
 
-/// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large text.
+/// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large
+/// payload.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteActivities {
     /// At least two.
@@ -436,7 +438,7 @@ pub struct ReceiveMessages {
     /// The sender's lineage.
     #[prost(uint64, tag = "2")]
     pub from_lineage: u64,
-    /// The lineage the sender believes we have.
+    /// The receiver's lineage, as known to the sender.
     #[prost(uint64, tag = "3")]
     pub to_lineage: u64,
     /// Sequence number of the first message; the rest follow without gaps.
@@ -512,7 +514,7 @@ pub struct MarkStuck {
     #[prost(string, tag = "2")]
     pub execution: String,
     /// Set where an activity is meant: it is failed with `reason`. Otherwise the instance is held,
-    /// visible with its reason, until somebody resumes it.
+    /// visible with its reason, until it is resumed.
     #[prost(message, optional, tag = "3")]
     pub activity: Option<ActivityKey>,
     /// For people: what happened and what helps.

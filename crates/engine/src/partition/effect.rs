@@ -33,7 +33,7 @@ pub enum Effect {
     /// An activity to hand to a worker: [`Durability::Committed`], or [`Durability::Proposed`] where the
     /// hub is speculative.
     OfferActivity {
-        /// Which.
+        /// Identifies the scheduled activity.
         activity: ActivityKey,
         /// Its name, to find a worker.
         name: String,
@@ -55,10 +55,10 @@ pub enum Effect {
     /// The same of an activity whose execution has ended: [`Durability::Committed`], so that it comes after
     /// the offer.
     WithdrawActivity {
-        /// Which.
+        /// Identifies the scheduled activity.
         activity: ActivityKey,
     },
-    /// The answer to whoever asked for the entry: [`Durability::Committed`]. At most one an entry.
+    /// The answer to the entry's proposer: [`Durability::Committed`]. At most one an entry.
     Reply(Reply),
     /// New messages for a partition are in the outbox: [`Durability::Committed`].
     Send {
@@ -93,7 +93,7 @@ pub enum Effect {
         /// The execution that is to end.
         execution: String,
     },
-    /// The feed has events or letters to deliver: [`Durability::Committed`].
+    /// The feed has events or dead letters to deliver: [`Durability::Committed`].
     FeedGrew(Growth),
     /// The schedule of this name has changed, and this is its next tick: [`Durability::Committed`].
     ScheduleMoved(String, Option<Timestamp>),
@@ -194,7 +194,7 @@ pub enum Refusal {
     ScheduleChanged,
     /// The caller's key is remembered for a request with another name or input.
     KeyReused,
-    /// The entry names a large text that is not here, or not wholly: it is to be brought again first.
+    /// The entry references a missing or incomplete payload, which must be uploaded again.
     PayloadMissing,
 }
 

@@ -84,11 +84,11 @@ pub enum Violation {
     SchedulesAreTwoRows(String),
     /// A tick was run before its time.
     TicksNeverEarly(String),
-    /// A large text is counted otherwise than the rows name it.
+    /// A payload's reference count differs from the references in the rows.
     PayloadsAreCounted(String),
-    /// A large text has other parts or bytes than its row says.
+    /// A large payload has other parts or bytes than its row says.
     PayloadsAreWhole(String),
-    /// A large text that nothing names is not on the list of such, or another is.
+    /// The idle index does not list exactly the unreferenced payloads.
     IdlePayloadsAreFound(String),
 }
 
@@ -150,7 +150,7 @@ fn feed_is_contiguous(all: &Everything) -> Option<Violation> {
     feed::invariants::feed_is_contiguous(all.rows).map(Violation::FeedIsContiguous)
 }
 
-/// The rows of a partition, room by room.
+/// The rows of a partition, table by table.
 pub(crate) struct Everything<'a> {
     rows: &'a WorkingSet,
 }

@@ -114,7 +114,7 @@ pub struct StartChild {
     /// JSON text.
     #[prost(string, optional, tag = "6")]
     pub input: Option<String>,
-    /// Labels.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "7")]
     pub tags: BTreeMap<String, String>,
     /// W3C trace context.
@@ -175,7 +175,7 @@ pub struct PurgeInstance {
     pub parent: Parent,
 }
 
-/// Tells a parent that a child was removed, by somebody else.
+/// Notifies a parent that its child was removed independently.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ForgetChild {
     /// As it was given in [`StartChild`].

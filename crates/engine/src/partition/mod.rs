@@ -1,8 +1,7 @@
-//! Durable orchestrations of one partition: the machine's door.
+//! The state machine for the orchestrations of one partition. It performs no I/O.
 //!
-//! [`needs`] and [`apply`] turn an entry into a change of rows and [`Effects`]; [`outstanding`]
-//! derives from rows alone every effect that is not finished; [`view`] answers questions.
-//! Not here: any I/O. The one thing to know: an entry changes all of its rows or none.
+//! [`needs`] and [`apply`] turn an entry into an atomic change of rows and [`Effects`].
+//! [`outstanding`] derives unfinished effects from the rows, and [`view`] holds the queries.
 
 pub(crate) mod apply;
 pub mod command;

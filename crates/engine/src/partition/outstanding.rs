@@ -34,7 +34,7 @@ pub struct Cursor {
     from: Option<Key>,
 }
 
-/// The rooms of pending work, in the order they are looked through.
+/// The tables of pending work, in the order they are looked through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WorkTable {
     Turns,
@@ -234,7 +234,8 @@ pub(crate) fn outbox_page(
     Ok(page.iter().filter_map(|(key, bytes)| Some((sequence(key)?, decode(bytes)))).collect())
 }
 
-/// The large texts that the messages for `to` from number `first` to `last` name, each with its message.
+/// The large payloads that the messages for `to` from number `first` to `last` name, each with its
+/// message.
 pub(crate) fn outbox_references(
     rows: &WorkingSet,
     to: PartitionId,

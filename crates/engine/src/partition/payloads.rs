@@ -13,8 +13,8 @@ use crate::partition::state::payloads::PayloadRow;
 use crate::payload::{PayloadHash, references};
 use crate::rows::{Key, KeyBuilder, decode};
 
-/// A part of a large text, ahead of the entry that names it. Parts are known by content and place, so
-/// any of them may come again, from anybody.
+/// A part of a large payload, ahead of the entry that names it. Parts are known by content and
+/// place, so any of them may come again, from anybody.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StorePayload {
     /// The hash of the whole: 32 bytes.

@@ -1,6 +1,6 @@
-//! Ids by which a client's call is known again when it is sent again.
+//! Request ids, which identify the retries of a client call.
 //!
-//! Not here: giving them (`server::peers::request_ids`), and what was answered (`state::requests`).
+//! The server allocates them, and `state::requests` stores the replies.
 
 use crate::event::EventKind;
 use crate::id::{fmix64, fnv1a64};
@@ -29,10 +29,11 @@ impl RequestId {
 }
 
 impl Command {
-    /// A digest of the name and the input of a start, event or signal that has a caller's key. It tells a repeat from
-    /// another request with the same key (IETF, "The Idempotency-Key HTTP Header Field", section 2.4), so what a gateway
-    /// makes anew for each attempt is not in it. Against mistakes, not against forgery. Stored: never to be changed.
-    /// A schedule brings its own.
+    /// A digest of the name and the input of a start, event or signal that has a caller's key. It
+    /// tells a repeat from another request with the same key (IETF, "The Idempotency-Key HTTP
+    /// Header Field", section 2.4), so what a gateway regenerates for each attempt is not in it.
+    /// Against mistakes, not against forgery. Stored: never to be changed. A schedule brings its
+    /// own.
     pub fn fingerprint(&self) -> Option<u64> {
         let (request, name, input) = if let Self::StartOrchestration(start) = self {
             (&start.request, &start.name, &start.input)

@@ -5,7 +5,7 @@
 
 use crate::partition::command::{RequestId, StartChild};
 
-/// Begins an ended instance anew: same id, name, version, input and tags, nothing else of it.
+/// Restarts a finished instance, keeping only its id, name, version, input and tags.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Restart {
     /// The instance.
@@ -19,7 +19,7 @@ pub struct Restart {
     pub execution: String,
 }
 
-/// Lets a failed instance go on: what failed is taken out of its history and asked for again.
+/// Resumes a failed instance by removing the failed steps from its history, so that they run again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Rewind {
     /// The instance.
@@ -28,10 +28,11 @@ pub struct Rewind {
     /// See [`crate::partition::command::StartOrchestration::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Why, for people.
+    /// A reason, for display only.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
-    /// Also those that it met in silence before it went on, and may have caught; not so its children. From edition 4 on.
+    /// Also removes earlier failures that caused no action and may have been caught. Does not apply
+    /// to children. Needs edition 4.
     #[prost(bool, tag = "4")]
     pub all_failures: bool,
 }
@@ -43,7 +44,7 @@ pub struct RewindChild {
     /// The child as it would be created, with the parent's new execution.
     #[prost(message, required, tag = "1")]
     pub start: StartChild,
-    /// Why, for people.
+    /// A reason, for display only.
     #[prost(string, optional, tag = "2")]
     pub reason: Option<String>,
 }

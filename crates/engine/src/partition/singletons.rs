@@ -40,7 +40,7 @@ pub struct HoldSingleton {
 /// Who holds a singleton, as it is stored and sent to other nodes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Singleton {
-    /// Who.
+    /// The holder's name.
     #[prost(string, tag = "1")]
     pub holder: String,
     /// Higher than that of every holder before.
@@ -88,7 +88,7 @@ pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> 
     Ok(Reply::Done)
 }
 
-/// Who holds a singleton; nobody, once its time is over by the log's clock, which says `now`.
+/// A singleton's holder, or `None` if it has expired at log time `now`.
 pub fn singleton(rows: &WorkingSet, name: &str, now: Timestamp) -> Result<Option<Singleton>, Needs> {
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();

@@ -60,7 +60,7 @@ pub struct Turn {
     /// What the worker returned with its last turn.
     pub trace: Option<OrchestrationTraceContext>,
     /// Bytes of the past. Where they are more than was asked for, no worker is sent them in one
-    /// message, and large texts are left out of `past`.
+    /// message, and large payloads are left out of `past`.
     pub past_bytes: usize,
     /// Bytes of past and new events together. Above what a work item may have it is too large for a
     /// worker that cannot stream history.
@@ -70,7 +70,7 @@ pub struct Turn {
 /// An activity to hand to a worker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ActivityTask {
-    /// Which.
+    /// Identifies the scheduled activity.
     pub key: ActivityKey,
     /// The orchestration's own number for it.
     pub task: i32,
@@ -82,7 +82,7 @@ pub struct ActivityTask {
     pub version: Option<String>,
     /// JSON text.
     pub input: Option<String>,
-    /// Labels.
+    /// User-defined key-value tags.
     pub tags: BTreeMap<String, String>,
     /// W3C trace context.
     pub trace: Option<TraceContext>,
@@ -113,7 +113,7 @@ pub struct InstanceView {
     pub completed: Option<Timestamp>,
     /// Its scheduled start.
     pub scheduled_start: Option<Timestamp>,
-    /// Labels.
+    /// User-defined key-value tags.
     pub tags: BTreeMap<String, String>,
     /// Who started it, if an orchestration did.
     pub parent: Option<Parent>,
@@ -224,7 +224,7 @@ pub struct Meta {
     pub orphans: u64,
 }
 
-/// A large text that is held apart.
+/// A large payload that is stored out of line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PayloadView {
     /// Which content.
@@ -518,8 +518,8 @@ pub fn outbox(
     outbox_page(rows, to, after, limit)
 }
 
-/// The large texts that the messages for `to` from number `first` to `last` name, each with the number
-/// of its message: their partition must have them first.
+/// The large payloads that the messages for `to` from number `first` to `last` name, each with the
+/// number of its message: their partition must have them first.
 pub fn outbox_references(
     rows: &WorkingSet,
     to: PartitionId,
@@ -528,12 +528,12 @@ pub fn outbox_references(
     outstanding::outbox_references(rows, to, (first, last))
 }
 
-/// A large text in parts as they are stored; `None` where it is not here wholly.
+/// A large payload in parts as they are stored; `None` where it is not here wholly.
 pub fn payload(rows: &WorkingSet, reference: Reference) -> Result<Option<Vec<Bytes>>, Needs> {
     payloads::parts(&Transaction::new(rows), reference)
 }
 
-/// Large texts in the order of their hashes, after `after`.
+/// Large payloads in the order of their hashes, after `after`.
 pub fn payloads(
     rows: &WorkingSet,
     after: Option<PayloadHash>,

@@ -14,7 +14,7 @@ const SHORT_BYTES_MAX: usize = 46;
 /// Where the words of a short key begin; the last two overlap.
 const WORDS: [usize; 6] = [0, 8, 16, 24, 32, SHORT_BYTES_MAX - 8];
 
-/// The name of a row: ordered bytes, of which the first names the room.
+/// The name of a row: ordered bytes, of which the first names the table.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(Form);
 
@@ -95,7 +95,7 @@ impl Key {
         KeyBuilder::of(self.as_bytes()).byte(0).key()
     }
 
-    /// The room's tag; 0 for the empty key, which no row has.
+    /// The table's tag; 0 for the empty key, which no row has.
     pub(crate) fn room(&self) -> u8 {
         self.as_bytes().first().copied().unwrap_or(0)
     }
@@ -185,7 +185,7 @@ impl KeyBuilder {
         self.and(&[byte])
     }
 
-    /// Bytes of a length that all keys of the room share.
+    /// Bytes of a length that all keys of the table share.
     pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
         self.and(bytes)
     }
@@ -245,7 +245,7 @@ impl Range {
     }
 }
 
-/// Rows that must be loaded before the question can be answered.
+/// Rows that must be loaded before the query can be answered.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Needs {
     /// Single rows, present or not.

@@ -14,7 +14,7 @@ use crate::rows::{Key, Needs, Range, WorkingSet};
 /// An answer, or the rows without which there is none.
 pub(crate) type Loaded<T> = Result<T, Needs>;
 
-/// See the module's header.
+/// One entry's view of the working set, with its buffered writes.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
     rows: &'a WorkingSet,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 
-/// A kind of row: what is stored under the keys of one room.
+/// A kind of row: what is stored under the keys of one table.
 pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
     /// Reads it from a slice, which is faster than from shared bytes. Rows that keep parts of those
     /// bytes read them as they are.
@@ -43,7 +43,7 @@ impl<R: Clone> DerefMut for Cached<R> {
     }
 }
 
-/// See the file's header.
+/// An encoded row, optionally with its decoded form.
 #[derive(Debug, Clone)]
 pub(crate) struct Value {
     pub(crate) bytes: Bytes,

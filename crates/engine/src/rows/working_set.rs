@@ -77,7 +77,7 @@ impl Cell {
     }
 }
 
-/// The rows of one machine that are in memory. See the module's header for what a missing one means.
+/// The in-memory rows of one machine. A row that is not here is unknown, not necessarily absent.
 #[derive(Debug, Default)]
 pub struct WorkingSet {
     cells: BTreeMap<Key, Cell>,

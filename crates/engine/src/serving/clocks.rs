@@ -16,16 +16,16 @@ const PROMPT: Duration = Duration::from_millis(500);
 /// Two clocks that go forward are apart by a part of a second after so long.
 const KEPT: Duration = Duration::from_secs(60 * 60);
 
-/// See the file's header. What other nodes' wall clocks showed when this node's own clock that goes forward began, and
-/// when that was heard.
+/// Per node: its wall-clock time at the origin of the local monotonic clock, and when that was
+/// measured.
 #[derive(Debug, Clone, Default)]
 pub struct Clocks(BTreeMap<NodeId, (Duration, Duration)>);
 
 impl Clocks {
-    /// A node's wall clock has shown `wall` at some moment between a question and now.
+    /// Records that a node's wall clock read `wall` at some point between the request and now.
     ///
-    /// Where that took long, it may have been at either end: a link is seldom crowded both ways. So a slow answer
-    /// changes what is known only as far as it contradicts it, and where nothing is known the earliest time counts.
+    /// Delays are often asymmetric, so a slow reply moves the estimate only as far as it
+    /// contradicts it. Without an estimate, the earliest possible time is used.
     pub fn heard(&mut self, from: NodeId, (asked, now): (Duration, Duration), wall: Duration) {
         let (earliest, took) = (wall.saturating_sub(now), now.saturating_sub(asked));
         let began = match self.0.get(&from) {

@@ -12,14 +12,14 @@ use super::seed::Grant;
 use crate::id::NodeId;
 use crate::mutants;
 
-/// See the file's header.
+/// The node lease grants that this node holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lease {
     seeds: BTreeSet<NodeId>,
     /// Until when each node that was asked lets this one serve.
     granted: BTreeMap<NodeId, Duration>,
     lineages: Lineages,
-    /// Invariant: never falls. What was granted stays, whoever the seeds are by now.
+    /// Never decreases: a grant stays valid if the seed nodes change.
     until: Duration,
 }
 

@@ -21,7 +21,7 @@ pub type Group = (HubId, PartitionId);
 
 /// What groups that have begun a new history stand on now. Most never have, and are not in here.
 ///
-/// Invariant: a group's lineage never falls.
+/// Invariant: a group's lineage never decreases.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lineages(BTreeMap<Group, Lineage>);
 

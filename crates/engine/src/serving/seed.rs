@@ -11,7 +11,7 @@ use super::{Group, Lineages};
 use crate::id::Lineage;
 use crate::mutants;
 
-/// See the file's header.
+/// A seed node's state for granting node leases and ending lineages.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seed {
     /// How long a lease lasts.
@@ -21,7 +21,7 @@ pub struct Seed {
     lineages: Lineages,
     /// When this process began: what was granted before is not known.
     began: Duration,
-    /// When it heard of a lineage, if it did in this process.
+    /// When this process learned of each new lineage.
     raised: BTreeMap<Group, Duration>,
 }
 

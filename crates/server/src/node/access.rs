@@ -7,9 +7,9 @@ use super::{HubError, Node};
 use crate::observe::codes::{self, Code};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// The edition from which on nodes know of a second person.
+/// First edition with two-person approval.
 const APPROVALS_SINCE: u32 = 2;
-/// Characters of a text in a deed: each has at most four bytes.
+/// Character limit of an audit event field, at up to four bytes each.
 const TEXT_CHARS_MAX: usize = 1_000;
 
 /// A command with the name of who gives it, so that the audit log has it.
@@ -17,8 +17,8 @@ pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
     catalog::Command::Audited(Box::new(Audited { by: by.to_owned(), command: Some(command), request: None }))
 }
 
-/// A deed outside the catalog, in words that fit into the audit log: what is too long is cut, so that nothing
-/// is done unseen because somebody asked for it at length, and says by its hash what it was.
+/// Builds the audit event of an operation outside the catalog. Overlong fields are truncated and
+/// identified by their hash, so that a long request cannot evade the audit log.
 pub fn deed(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
     let cut = |text: &str| {
         if text.chars().nth(TEXT_CHARS_MAX).is_none() {
@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    /// Deeds that wait for a second person.
+    /// Requests for two-person approval.
     pub async fn approvals(&self) -> Result<Vec<Approval>, Unavailable> {
         if self.gateway().agreed().edition() < APPROVALS_SINCE {
             return Ok(Vec::new());

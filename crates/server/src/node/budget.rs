@@ -18,7 +18,7 @@ use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 use crate::peers::gateway::Gateway;
 
-/// One in so many commands without large texts has somebody look at the disk.
+/// Free space is checked once per this many commands without large payloads.
 const LOOKED_AT_EVERY: u32 = 64;
 /// What is left for checkpoints when new work is refused, as a multiple of what one may hold. Each change is
 /// written twice, and another checkpoint gathers meanwhile.
@@ -90,8 +90,8 @@ impl DiskRoom {
         if self.look() { Ok(()) } else { Err(Unavailable::DiskFull) }
     }
 
-    /// Whether there is room for new work now. Where there are other nodes there always is: who has none left
-    /// gives way to them.
+    /// Whether there is space for new work. Always true in a cluster, where a full node yields
+    /// leadership instead.
     pub fn look(&self) -> bool {
         let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX);
         let is_short = free < self.bytes_min && !self.gateway.reaches_others();
@@ -114,8 +114,8 @@ impl DiskRoom {
     }
 }
 
-/// Whether a command adds to what there is to do or to keep. Others end work, free room, or belong to work that
-/// was accepted; whoever holds a lock or a singleton must be able to go on.
+/// Whether a command adds work or data. Other commands finish work, free space or belong to
+/// accepted work; lock and singleton holders must be able to continue.
 fn brings_work(command: &Command) -> bool {
     match command {
         Command::StartOrchestration(_)

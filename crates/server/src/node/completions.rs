@@ -15,7 +15,7 @@ use crate::partition::messages::Unavailable;
 use crate::peers::route::Answered;
 
 impl Hub {
-    /// Brings an answer to its partition; returns once it is durable.
+    /// Sends a worker's result to its partition and waits until it is durable.
     pub async fn answer(&self, token: &Token, command: Box<Command>) -> Result<Reply, Unavailable> {
         let counted = Counted::of(&command);
         let answering = Answering::begin(self, token);
@@ -26,7 +26,7 @@ impl Hub {
         Ok(reply)
     }
 
-    /// A worker gives an item back undone.
+    /// Handles a work item that its worker abandoned.
     pub fn abandoned(&self, token: &Token) {
         self.gateway.answered(self.dispatch(), token);
         if !self.gives_back(token, false) {
@@ -34,7 +34,7 @@ impl Hub {
         }
     }
 
-    /// A worker has not registered what it was handed and calls `name`: it goes to another.
+    /// Reassigns a work item because its worker has not registered `name`.
     pub fn lacked(&self, token: &Token, name: &str) {
         self.gateway.answered(self.dispatch(), token);
         let answered = Answered { dispatch: self.dispatch(), token };
@@ -44,7 +44,7 @@ impl Hub {
         }
     }
 
-    /// An answer cannot be used: the item goes to another worker, or to this one again.
+    /// Redispatches a work item whose result is unusable, possibly to the same worker.
     pub fn spoilt(&self, token: &Token) {
         self.gateway.answered(self.dispatch(), token);
         if !self.gives_back(token, true) {
@@ -60,15 +60,15 @@ impl Hub {
         }
     }
 
-    /// Whether another node was told, whose work it is.
+    /// Notifies the node that dispatched the item, if it is remote. Returns whether it did.
     fn gives_back(&self, token: &Token, spoilt: bool) -> bool {
         let answered = Answered { dispatch: self.dispatch(), token };
         self.member(token.partition).is_ok_and(|member| member.route.gives_back(answered, spoilt))
     }
 }
 
-/// An answer on its way to the partition. Dropped before the partition has spoken, the work is handed
-/// out again: at worst it is done twice and the second answer is refused.
+/// A result in flight to its partition. If dropped before the reply, the item is dispatched again:
+/// at worst it runs twice and the second result is refused.
 struct Answering<'a> {
     hub: &'a Hub,
     token: &'a Token,

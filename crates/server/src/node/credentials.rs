@@ -21,50 +21,52 @@ use crate::node::Node;
 use crate::node::cluster::OnDisk;
 use crate::partition::messages::Unavailable;
 
-/// A token begins so, which tells people and programs that look for lost secrets what it is.
+/// Makes tokens recognisable to people and secret scanners.
 pub const TOKEN_PREFIX: &str = "olt_";
-/// How often the catalog is asked.
+/// The refresh interval.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-/// Unknown proofs have it asked no sooner than this after its last answer: anybody can show one.
+/// Minimum delay before unknown credentials trigger another refresh, since any caller can present
+/// them.
 const DOUBT_PAUSE: Duration = Duration::from_millis(50);
-/// How long such a proof waits for the answer.
+/// How long a caller with unknown credentials waits for that refresh.
 const DOUBT_MAX: Duration = Duration::from_secs(1);
 /// Bytes of a secret's hash by which a credential is found, before the whole hash is compared.
 const PLACE_BYTES: usize = 8;
 
-/// Why a proof is none.
+/// Why authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
-    /// The catalog has not been heard yet: nobody can be known.
+    /// Credentials have not been loaded from the catalog yet.
     #[error("this node has not loaded the cluster's credentials yet")]
     NotReady,
-    /// There was none.
+    /// The caller presented no credentials.
     #[error("the request has no credentials")]
     Missing,
-    /// No credential has it.
+    /// No credential matches.
     #[error("unknown token or certificate; it may have been revoked")]
     Unknown,
-    /// Its time is over.
+    /// The credential has expired.
     #[error("the credential has expired")]
     Expired,
 }
 
-/// The hash of a token that is kept in its place.
+/// The hash that is stored instead of the token.
 pub fn token_hash(token: &str) -> [u8; 32] {
     *blake3::hash(token.as_bytes()).as_bytes()
 }
 
-/// See the file's header.
+/// The credential cache against which callers are authenticated.
 #[derive(Debug, Default)]
 pub struct Access {
     known: watch::Sender<Option<Arc<Credentials>>>,
-    /// Who asks the catalog: one after the other, so that no older answer comes last, here or on disk.
+    /// Serialises refreshes, so that an older result never overwrites a newer one in memory or on
+    /// disk.
     asks: Mutex<OnDisk>,
-    /// How many proofs were shown that may be newer than what is known.
+    /// Counts cache misses, each of which may be a new credential.
     doubts: watch::Sender<u64>,
-    /// How many of them the catalog has been asked after.
+    /// How many of those misses a later refresh has covered.
     settled: watch::Sender<u64>,
-    /// That of the node which told of them: they end by the cluster's time.
+    /// The node's clock, so that credentials expire in cluster time.
     pub clock: OnceLock<Arc<dyn Clock>>,
 }
 
@@ -88,10 +90,10 @@ impl Credentials {
 }
 
 impl Access {
-    /// These are the credentials now.
+    /// Replaces the cached credentials.
     pub fn learn(&self, credentials: Vec<CredentialView>) {
         let new = Credentials::of(credentials);
-        // Streams wake up only when there is something to look at.
+        // Wake streams only on a change.
         self.known.send_if_modified(|known| {
             let is_new = known.as_deref() != Some(&new);
             if is_new {
@@ -101,7 +103,7 @@ impl Access {
         });
     }
 
-    /// Asks the catalog.
+    /// Refreshes the cache from the catalog.
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
         self.learn_from(node.unless_older(node.credentials()), |on_disk, now| {
@@ -122,7 +124,7 @@ impl Access {
         Ok(())
     }
 
-    /// Changes who may come in: at once here, and soon on the other nodes.
+    /// Changes credentials, with immediate effect on this node and shortly after on the others.
     pub async fn change(
         &self,
         node: &Node,
@@ -131,13 +133,14 @@ impl Access {
         let reply = node.change_layout(command).await?;
         if reply == catalog::Reply::Noted {
             node.catalog_moved();
-            // It is changed all the same, and `follow` asks again.
+            // The change is committed regardless, and `follow` retries the refresh.
             let _not_yet_here = self.ask(node).await;
         }
         Ok(reply)
     }
 
-    /// Returns once credentials are known that were made before now through any node, or the catalog does not say.
+    /// Waits until credentials created earlier through any node are cached, or the catalog fails to
+    /// respond.
     pub async fn catch_up(&self) {
         self.doubts.send_modify(|count| *count += 1);
         let (doubts, mut settled) = (*self.doubts.borrow(), self.settled.subscribe());
@@ -168,7 +171,7 @@ impl Access {
         };
         let remembering = async {
             if let Some(kept) = node.credentials_as_kept().await {
-                // The catalog may have been heard meanwhile.
+                // A refresh may have completed meanwhile.
                 self.known.send_modify(|known| {
                     known.get_or_insert_with(|| Arc::new(Credentials::of(kept)));
                 });
@@ -181,7 +184,7 @@ impl Access {
         }
     }
 
-    /// Whose token this is. The hash is compared as a whole, in the same time wherever it differs.
+    /// Looks up a token's credential, comparing the full hash in constant time.
     pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, AuthError> {
         let hash = blake3::hash(token.as_bytes());
         let known = self.known.borrow();
@@ -191,8 +194,8 @@ impl Access {
         in_time(found.ok_or(AuthError::Unknown)?, now)
     }
 
-    /// The first credential, by name, whose name is in the certificate. That its authority is the right one
-    /// was seen when the connection was made.
+    /// The first credential, by name, that the certificate names. The TLS handshake has verified
+    /// the CA.
     pub fn by_certificate(
         &self,
         certificate: &CertificateDer<'_>,
@@ -205,7 +208,7 @@ impl Access {
         in_time(known.by_certificate.iter().find(names).ok_or(AuthError::Unknown)?, now)
     }
 
-    /// Returns once `credential` is no more, or another.
+    /// Waits until `credential` is revoked or replaced.
     pub async fn until_revoked(&self, credential: &CredentialView) {
         let is_gone = |known: &Option<Arc<Credentials>>| {
             known.as_ref().is_some_and(|known| {
@@ -218,7 +221,7 @@ impl Access {
     }
 }
 
-/// A wildcard stands for no name here: whoever serves `*.example.com` is not `admin.example.com`.
+/// Wildcards never match: `*.example.com` must not authenticate as `admin.example.com`.
 fn has_name(certificate: &EndEntityCert<'_>, name: &str) -> bool {
     match ServerName::try_from(name) {
         Ok(ServerName::DnsName(_)) => {

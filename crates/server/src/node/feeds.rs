@@ -30,7 +30,7 @@ impl Hub {
         }
     }
 
-    /// Letters of a subscription in a partition beyond number `after`.
+    /// Dead letters of a subscription in a partition beyond number `after`.
     pub async fn feed_letters(
         &self,
         partition: PartitionId,
@@ -44,7 +44,8 @@ impl Hub {
         }
     }
 
-    /// Changes whenever a partition's feed has something new to deliver; its number, where that may be letters.
+    /// Notified when a partition's feed grows. The value changes if dead letters may need
+    /// redelivery.
     pub fn feed_growth(&self, partition: PartitionId) -> Option<watch::Receiver<u64>> {
         let index = usize::try_from(partition.0).ok()?;
         self.links.feeds.get(index).map(watch::Sender::subscribe)

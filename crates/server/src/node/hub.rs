@@ -176,7 +176,7 @@ impl Hub {
         &self.unsettled
     }
 
-    /// Room for a worker's filter of so many bytes, for as long as it is held; `None`: other workers have it.
+    /// Reserves memory for a worker's filter. Returns `None` if the budget is exhausted.
     pub fn room_for_filter(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.filters_room).try_acquire_many_owned(bytes).ok()
     }
@@ -215,8 +215,8 @@ impl Hub {
         Ok(reply)
     }
 
-    /// Asks one partition, whose log is given the command's large texts first; answers once the outcome
-    /// is committed.
+    /// Asks one partition, whose log is given the command's large payloads first; answers once the
+    /// outcome is committed.
     pub async fn ask_partition(
         &self,
         partition: PartitionId,
@@ -236,7 +236,7 @@ impl Hub {
             return Err(Unavailable::DiskFull);
         }
         if !payloads.is_empty() {
-            // In a box: most commands have no large texts.
+            // In a box: most commands have no large payloads.
             return Box::pin(hold::briefly(member.uploads.ask(
                 member,
                 &self.admission,
@@ -441,7 +441,7 @@ impl Hub {
     }
 }
 
-/// A question is answered in kind; anything else is a bug of the core.
+/// A result of the wrong kind for its query is a bug in the core.
 pub(super) fn mismatch() -> Unavailable {
     debug_assert!(false, "the result kind does not match the query");
     Unavailable::Halted("the result kind does not match the query".to_owned())

@@ -27,7 +27,7 @@ async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnM
         tokio::select! {
             biased;
             () = route.until_here(false) => {}
-            // In a box: it takes no room where others lead.
+            // Boxed, so that it uses no memory on followers.
             () = Box::pin(task()) => return,
         }
     }
@@ -115,8 +115,9 @@ pub(crate) async fn for_each_open_hub<T>(
     }
 }
 
-/// Until `stop`, on a node alone: a change of the catalog that has met a full disk counts once there is room, when
-/// whoever asked for it has long been told that nobody knows. A hub that has found none for its files opens then too.
+/// On a single node, follows catalog changes that commit once a full disk has space again, long
+/// after their caller got an unknown outcome. Also opens hubs whose files did not fit. Runs until
+/// `stop`.
 pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let room = async || {
         tokio::time::sleep(AGAIN).await;

@@ -43,7 +43,7 @@ pub const HUB_DEFAULT: &str = "default";
 /// Why there is no such hub, or why it was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
-    /// Never created, or removed for good.
+    /// Never created, or removed permanently.
     #[error("task hub {0:?} does not exist")]
     NotFound(String),
     /// Deleted, and still there to be brought back.
@@ -82,7 +82,7 @@ pub enum HubError {
 }
 
 impl HubError {
-    /// Whether a partition does not open only because the disk has no room for its file.
+    /// Whether a partition does not open only because the disk has no space for its file.
     pub fn lacks_room(&self) -> bool {
         matches!(self, Self::Open(_, Halt::Tables(storage::Error::Full { .. })))
     }
@@ -120,7 +120,7 @@ impl Node {
                 }
                 let hubs = &self.config.hubs;
                 match self.create_hub(name, (hubs.partitions, hubs.mode), BY).await {
-                    // Somebody else used it first, and may still be opening it.
+                    // A concurrent request created it, and may still be opening it.
                     Err(HubError::Exists(_)) => self.open_known_hub(name).await,
                     created => created,
                 }
@@ -142,7 +142,7 @@ impl Node {
         self.open_known_hub(name).await
     }
 
-    /// Tells whoever waits at a hub that it was deleted or removed meanwhile.
+    /// Fails if the hub was deleted or removed while the caller waited.
     pub async fn check_open(&self, hub: &Hub) -> Result<(), HubError> {
         if self.open_hub_of(hub.id).is_some() {
             return Ok(());
@@ -236,7 +236,7 @@ impl Node {
             .await
     }
 
-    /// Opens a hub as the catalog's answer has it: no second question can fail after the change.
+    /// Opens a hub from the catalog's reply, so that no second query can fail after the change.
     async fn open_as_told(&self, reply: catalog::Reply) -> Result<Arc<Hub>, HubError> {
         let opened = match reply {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
@@ -262,7 +262,7 @@ impl Node {
         self.catalog_moved();
         self.after_older_looks().await;
         let followed = self.follow_hubs().await;
-        // Opening takes its time, in which somebody may have deleted another one.
+        // Another hub may have been deleted while this one was opening.
         self.hubs_in_doubt.notify_one();
         followed.map(|()| reply).map_err(after_change)
     }
@@ -287,7 +287,7 @@ impl Node {
             {
                 node.close_hub(view.id).await;
             }
-            // Whoever has just created it or brought it back may be about to open it.
+            // The request that created or undeleted it may be about to open it.
             node.hubs_in_doubt.notify_one();
             Ok(())
         })
@@ -303,7 +303,7 @@ impl Node {
         to_its_end(async move { node.open_as_told(node.change_known_hub(&name, command).await?).await }).await
     }
 
-    /// Removes a deleted hub for good, with everything in it.
+    /// Removes a deleted hub permanently, with everything in it.
     pub async fn remove_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<(), HubError> {
         let view = self.hubs().await?.into_iter().find(|hub| hub.name == name);
         let command = catalog::Command::RemoveHub(catalog::RemoveHub { name: name.to_owned() });
@@ -343,7 +343,7 @@ impl Node {
         self.hub_changes.send_modify(|count| *count += 1);
     }
 
-    /// Groups that the node log held and that are not opened, of such partitions.
+    /// Groups that the WAL held and that are not opened, of such partitions.
     pub(super) fn recovered_of(&self, of: impl Fn((HubId, PartitionId)) -> bool) -> Vec<GroupKey> {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         recovered.keys().filter(|key| of(place_of(**key))).copied().collect()
@@ -408,7 +408,7 @@ impl Node {
     pub fn catalog_moved(&self) {
         self.hearing.catalog_moved();
         for node in self.hearing.connected() {
-            // Whoever misses it asks by himself, a little later.
+            // Nodes that miss this poll shortly afterwards.
             let moved = Kind::CatalogMoved(CatalogMoved::default());
             let _sent = self.gateway().links().send(node, Lane::Urgent, moved);
         }
@@ -452,7 +452,7 @@ impl Node {
         self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));
         for view in views.iter().filter(|view| view.deleted.is_none()) {
             match self.open_hub(view).await {
-                // Room is made by purging in the others. This one opens when there is some.
+                // This hub opens once purging in the others has freed space.
                 Err(error) if error.lacks_room() => {
                     tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "not enough resources to open a task hub; waiting");
                     self.hubs_in_doubt.notify_one();
@@ -497,16 +497,18 @@ impl Node {
             }
             None => self.made(view),
         };
-        // Those of a closed hub are open, unless there was no room for all of them when it was opened.
+        // Those of a closed hub are open, unless there was no space for all of them when it was
+        // opened.
         let opened = tokio::task::block_in_place(|| self.open_replicas(view, &hub));
-        // Whoever asked may be gone before its partitions are led: the next finds what is open.
+        // The caller may leave before the partitions have leaders; the next one reuses what is
+        // open.
         let closed = || self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner);
         closed().insert(hub.id, Arc::clone(&hub));
         if let Err(error) = opened {
             hub.links.dispatch.close();
             return Err(error);
         }
-        // In a cluster whoever asks something of a partition waits himself.
+        // In a cluster, each request waits for its own partition.
         if !self.is_one_of_several() {
             let open = hub.partitions.iter().filter(|member| member.check().is_ok());
             let leads = open.map(|member| member.route.leads());

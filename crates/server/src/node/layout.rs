@@ -15,12 +15,12 @@ use super::hub::{Hub, mismatch};
 use super::opening::CATALOG;
 use crate::partition::messages::{Outcome, Query, QueryResult, Request, Unavailable};
 
-/// Hubs whose placements are asked for together: each question waits for a majority, which may be far away.
+/// Placement queries issued concurrently, because each waits for a possibly distant quorum.
 const HUBS_AT_ONCE: usize = 256;
 /// After so long they are asked for although the catalog stands where it stood: a node that was put back may have
 /// answered in its place.
 const PLACEMENTS_AGE_MAX: Duration = Duration::from_secs(60);
-/// How often it is looked whether nodes that a new hub needs are heard by now.
+/// How many times to check whether the nodes that a new hub needs are reachable.
 const LOOKS_FOR_NEW_NODES: u32 = 40;
 
 /// The placements of hubs as they were asked for last. They hold until the catalog applies an entry.
@@ -53,8 +53,8 @@ impl Node {
         self.layout_after(&mut None).await
     }
 
-    /// The layout to place a new hub by. Nodes that it needs may have joined a moment ago, and not be heard yet: they
-    /// have as long as any node may be silent.
+    /// The layout for placing a new hub. Waits up to the failure timeout for needed nodes that have
+    /// just joined.
     pub(super) async fn layout_for(&self, wanted: &ReplicasWanted) -> Result<Layout, Unavailable> {
         let mut layout = self.layout().await?;
         for _ in 0..LOOKS_FOR_NEW_NODES {
@@ -67,7 +67,7 @@ impl Node {
         Ok(layout)
     }
 
-    /// The whole layout for who asks again and again: while the catalog stands still there is no question for each hub.
+    /// The layout, for pollers: skips the per-hub queries while the catalog is unchanged.
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Together, so that the catalog's leader asks its followers once.
         let ((charter, nodes), hubs, mut placements, position) = tokio::try_join!(
@@ -164,7 +164,7 @@ impl Node {
         layout
     }
 
-    /// Partitions of open hubs that nobody leads, as far as this node hears: the hub, and which.
+    /// The partitions of each open hub for which this node knows no leader.
     pub fn leaderless(&self) -> Vec<(String, Vec<PartitionId>)> {
         let of_hub = |hub: &Hub| -> Vec<PartitionId> {
             let partitions = hub.partition_ids();
@@ -218,8 +218,8 @@ impl Node {
         if !self.has_edition(catalog::since(&command)).await? {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
-        // One that was put back would give the number of a hub again, and what it takes is lost with it. It does
-        // get reports: they are how its people hear of that.
+        // A catalog restored from an older copy would reuse hub ids, and its changes would be lost
+        // with it. Health reports are allowed, because they alert the operators.
         let is_report = matches!(command, catalog::Command::ReportHealth(_));
         if !is_report && self.catalog.route.at_home(|_| ()).is_none() {
             Box::pin(self.unless_older(std::future::ready(Ok(())))).await?;
@@ -233,7 +233,7 @@ impl Node {
         }
     }
 
-    /// What somebody has asked for gets a number, with which it is sent again to the next leader.
+    /// Assigns a request id to a caller's command, so that it can be retried on the next leader.
     fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
         let is_known = self.gateway().agreed().edition() >= catalog::REQUESTS_SINCE;
         let request = self.gateway().numbering().next().filter(|_| is_known);
@@ -252,7 +252,7 @@ impl Node {
 
 /// The sites that no hub is to go to: a new one is kept from them too, and one that is brought back.
 pub(super) fn drained(layout: &Layout, leases: &[catalog::Lease]) -> Vec<String> {
-    // A deleted hub heard nothing of it.
+    // A deleted hub missed the change.
     let there: BTreeSet<u32> =
         layout.hubs.iter().filter(|hub| hub.deleted.is_none()).map(|hub| hub.id.0).collect();
     let mut others = leases.iter().filter(|lease| there.contains(&lease.hub));

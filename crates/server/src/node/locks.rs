@@ -45,7 +45,7 @@ impl Hub {
         Ok(locks)
     }
 
-    /// Whether the execution of a section is over. Executions are never used again, so it stays so.
+    /// Whether the execution of a section is over. Executions are never reused, so it stays so.
     pub async fn is_orphaned(&self, section: &Section) -> Result<bool, Unavailable> {
         let Ok(holder) = InstanceId::parse(&section.instance) else { return Ok(false) };
         let found = self.instance(&holder, false).await?;

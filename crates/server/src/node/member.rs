@@ -9,12 +9,12 @@ use crate::partition::address::Address;
 use crate::partition::messages::Unavailable;
 use crate::peers::route::Route;
 
-/// See the file's header. Clones are the same member.
+/// A cloneable handle that reaches a partition's leader, local or remote.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
     /// The way to it.
     pub(super) route: Route,
-    /// How large texts get there.
+    /// How large payloads get there.
     pub(super) uploads: Arc<uploads::Uploads>,
     /// Where the replica on this node is reached, if there is one.
     local: Arc<Mutex<Option<Address>>>,

@@ -1,7 +1,6 @@
-//! Brings up one replica of one partition: its log, its tables, its core, its place in a runner.
+//! Opens a replica: its log, tables, core and runner slot.
 //!
-//! Also says how a partition's group and its table file are called. Not here: which partitions there
-//! are (`hubs`), and what a core does (`partition`).
+//! Also defines a partition's Raft group id and table file name.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -69,8 +68,8 @@ impl Node {
         Ok(member)
     }
 
-    /// The catalog's replica here: as the node log has it; or the first one, on the first node. Others
-    /// hear of theirs from the catalog.
+    /// The local catalog replica: recovered from the WAL, or created on the first node. Other nodes
+    /// learn of theirs from the catalog.
     fn catalog_seat(&self) -> Option<ReplicaSpec> {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let known = recovered.keys().find(|key| place_of(**key).0 == CATALOG);
@@ -81,7 +80,7 @@ impl Node {
         }
     }
 
-    /// Replicas whose records in the node log are damaged: as none would be made anew, others replace them.
+    /// Leaves replicas with corrupt WAL records closed. They are replaced rather than recreated.
     pub(super) fn leave_closed(&self, damaged: &BTreeMap<GroupKey, storage::Damage>) {
         for (group, damage) in damaged {
             let (hub, partition) = place_of(*group);
@@ -104,7 +103,7 @@ impl Node {
                 continue;
             }
             let failed = |why| HubError::Open(format!("partition {id} of {:?}", view.name), why);
-            // A new one would take the room that is kept for those that work.
+            // A new one would take the space that is kept for those that work.
             if !self.disk_room.look() && self.recovered_of(|group| group == (view.id, id)).is_empty() {
                 let path =
                     self.tables_path(group_key((view.id, id), view.lineage(), ReplicaSpec::first().replica));
@@ -125,9 +124,9 @@ impl Node {
         Ok(())
     }
 
-    /// Opens this node's replica of a partition and hands it to a runner. One that does not open stays
-    /// closed until the next start: what the node log held of it is given away once, and without it the
-    /// replica would begin as if it had never promised anything.
+    /// Opens this node's replica of a partition and hands it to a runner. One that does not open
+    /// stays closed until the next start: what the WAL held of it is given away once, and without
+    /// it the replica would begin as if it had never promised anything.
     pub(super) fn open_partition(
         &self,
         hub: HubId,

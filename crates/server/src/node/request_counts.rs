@@ -1,21 +1,21 @@
-//! Counts what a hub's clients and workers asked for, by what became of it.
+//! Counts a hub's client and worker requests by outcome.
 //!
-//! Not here: gauges, which are read when somebody asks (`ingress::http`), and what partitions do by
-//! themselves. A repeat that changed nothing is not counted.
+//! Retries that changed nothing and partition-internal work are not counted. Gauges are read at
+//! scrape time (`ingress::http`).
 
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 
 use crate::observe::metrics::HubMetrics;
 
-/// What is worth counting about a command, kept while the command is on its way.
+/// What to count for a command, saved while it is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counted {
     Event,
     Turn,
     ActivityDone,
     ActivityFailed,
-    /// With so many operations.
+    /// An entity batch, with its number of operations.
     Batch(usize),
     Other,
 }

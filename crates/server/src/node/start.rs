@@ -21,9 +21,9 @@ use crate::transport::edition::Agreed;
 /// The outside world of a node.
 #[derive(Debug, Clone)]
 pub struct Platform {
-    /// Files.
+    /// The file system, real or simulated.
     pub disk: Arc<dyn Disk>,
-    /// Time.
+    /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
     /// Random bytes.
     pub entropy: Arc<dyn Entropy>,
@@ -44,7 +44,7 @@ impl Platform {
     }
 }
 
-/// Opens the node log, unless the directory is of a later edition: opening writes to it.
+/// Opens the WAL, unless the directory is of a later edition: opening writes to it.
 pub(super) fn open_log(
     platform: &Platform,
     data_dir: &Path,
@@ -118,7 +118,7 @@ pub fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory or the node log.
+    /// The data directory or the WAL.
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// Acknowledged records of a group are damaged.
@@ -129,7 +129,7 @@ pub enum StartError {
     Damaged {
         /// Whose records.
         group: String,
-        /// Where.
+        /// The location of the corruption.
         damage: storage::Damage,
     },
     /// A task hub of the catalog does not open.
@@ -142,7 +142,7 @@ pub enum StartError {
         hub: String,
         /// Which partition.
         partition: u32,
-        /// Why.
+        /// Why the replica halted.
         halt: Halt,
     },
     /// The system did not give a thread or a directory.
@@ -153,7 +153,7 @@ pub enum StartError {
         /// What the system said.
         error: std::io::Error,
     },
-    /// The node log is that of a cluster's node, and nothing says of which.
+    /// The WAL is that of a cluster's node, and nothing says of which.
     #[error(
         "the WAL holds replicas of a cluster, but `cluster/identity.json` is missing or belongs to another \
          node; nothing was changed"

@@ -69,8 +69,8 @@ pub(super) fn run(
     }
 }
 
-/// Lets tables rest if nobody uses them. Where the disk is short of room, busy ones too give back what they have free.
-/// `false`: they are dead, as whoever uses them next is told.
+/// Releases idle tables' resources. When disk space is low, busy tables also return their free
+/// space. Returns `false` if the tables have failed, which their next user is told.
 fn rests(tables: &Tables, is_short: bool) -> bool {
     let rested = if is_short { tables.shrink().and_then(|()| tables.rest()) } else { tables.rest() };
     if let Err(error) = &rested {

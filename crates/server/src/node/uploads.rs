@@ -19,7 +19,7 @@ use crate::partition::payloads::{Apart, Payload};
 use crate::peers::hold;
 use crate::peers::route::Answered;
 
-/// Commands with large texts on their way to one partition; others wait their turn.
+/// Maximum concurrent uploads per partition.
 const AT_ONCE: usize = 4;
 /// How often a command and its texts are brought before their author is told to come again.
 const TRIES: u32 = 3;
@@ -28,11 +28,11 @@ const TRIES: u32 = 3;
 /// the keeping of the first.
 const SHORT_BYTES: usize = 2 << 10;
 
-/// Bytes of large texts that wait in one node; who comes then is told to come again.
+/// Maximum pending upload bytes per node. Further callers are asked to retry.
 const NODE_BYTES_MAX: usize = 256 << 20;
 const KIB: usize = 1 << 10;
 
-/// Memory that a node has for large texts on their way.
+/// A node's memory budget for payload uploads.
 #[derive(Debug, Clone)]
 pub(super) struct UploadBudget(Arc<Semaphore>);
 
@@ -50,7 +50,7 @@ impl UploadBudget {
     }
 }
 
-/// The way to one partition for commands with large texts.
+/// Sends commands with large payloads to one partition.
 #[derive(Debug)]
 pub(super) struct Uploads {
     room: UploadBudget,
@@ -76,7 +76,7 @@ impl Uploads {
         answered: Option<Answered<'_>>,
     ) -> Result<Reply, Unavailable> {
         let _room = self.room.enter(payloads)?;
-        // Whoever waits holds room that others want, and where nobody leads all do.
+        // Waiters hold shared budget, and without a leader every upload waits.
         let place = tokio::time::timeout_at(hold::until(), self.places.acquire());
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
         for attempt in 0..TRIES {

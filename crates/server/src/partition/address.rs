@@ -21,21 +21,21 @@ pub struct Address {
     slot: u64,
 }
 
-/// What lies on a runner's tray.
+/// A message in a runner's mailbox.
 #[derive(Debug)]
 pub enum Delivery {
     /// For the core of one slot.
     Event {
         /// Which partition.
         slot: u64,
-        /// What.
+        /// The event for the core.
         event: Event,
     },
     /// A command whose author waits.
     Ask {
         /// Which partition.
         slot: u64,
-        /// What.
+        /// The command to propose.
         request: Box<Request>,
         /// Told the outcome.
         waiting: Waiting<Outcome>,
@@ -44,7 +44,7 @@ pub enum Delivery {
     Question {
         /// Which partition.
         slot: u64,
-        /// What.
+        /// The query to evaluate.
         question: Box<Query>,
         /// Told the answer.
         waiting: Waiting<QueryResult>,
@@ -97,7 +97,7 @@ pub enum Delivery {
 pub(super) enum MailFlow {
     /// Commands, a leader's entries, and work to be handed out.
     Work(u64),
-    /// Questions. An answer that is made later is no less true.
+    /// Queries, which stay correct if evaluated later.
     Reads(u64),
 }
 
@@ -131,8 +131,8 @@ enum To<T> {
     Elsewhere(Box<dyn Tells<T>>),
 }
 
-/// Tells somebody on another node. Called from runner threads: implementations only post. Dropped, it
-/// tells that nobody knows.
+/// Replies to a remote caller. Called from runner threads, so it must only enqueue. Dropping it
+/// reports an unknown outcome.
 pub trait Tells<T>: Send + std::fmt::Debug {
     /// Tells it.
     fn tell(self: Box<Self>, outcome: Result<T, Unavailable>);
@@ -145,14 +145,14 @@ impl<T> Waiting<T> {
         (Self { to: To::Here(answer), _admitted: admitted }, receiver)
     }
 
-    /// A place for somebody on another node.
+    /// A waiter for a remote caller.
     pub fn elsewhere(admitted: Admitted, caller: Box<dyn Tells<T>>) -> Self {
         Self { to: To::Elsewhere(caller), _admitted: admitted }
     }
 
     pub(super) fn tell(self, outcome: Result<T, Unavailable>) {
         match self.to {
-            // Whoever went away meanwhile needs no answer.
+            // The caller may have gone.
             To::Here(answer) => drop(answer.send(outcome)),
             To::Elsewhere(caller) => caller.tell(outcome),
         }
@@ -182,7 +182,7 @@ impl Address {
         self.tray.post(Delivery::Ask { slot: self.slot, request, waiting });
     }
 
-    /// Asks a question.
+    /// Submits a query.
     pub fn question(&self, question: Box<Query>, waiting: Waiting<QueryResult>) {
         self.tray.post(Delivery::Question { slot: self.slot, question, waiting });
     }
@@ -192,7 +192,8 @@ impl Address {
         self.tray.post(Delivery::Claim { slot: self.slot, work, grant });
     }
 
-    /// Has the replica compared with its leader. Whoever waits hears whether it [is spare](Partition::is_spare).
+    /// Compares the replica with its leader, and reports whether it [is
+    /// spare](Partition::is_spare).
     pub fn compare(&self, leaders: storage::Applied) -> oneshot::Receiver<bool> {
         let (is_spare, outcome) = oneshot::channel();
         self.tray.post(Delivery::Compare { slot: self.slot, leaders, is_spare });

@@ -77,7 +77,7 @@ impl Clock for AgreedClock {
 /// Time that is ahead goes on slower, by one part of so many.
 const SLOWER: u32 = 10;
 
-/// See the file's header.
+/// Produces entry timestamps, smoothing wall-clock jumps.
 #[derive(Debug)]
 pub struct StampClock {
     clock: Arc<dyn Clock>,
@@ -94,8 +94,8 @@ impl StampClock {
         Self { clock, agreed, last_wall, last_monotonic, jumped: false }
     }
 
-    /// Goes by what most of the seeds say, if stamps would be of another time. `true`: they are from now on, so
-    /// whatever was to happen at some time has to be thought of anew.
+    /// Adopts the seed quorum's time if the stamps disagree with it. On `true`, all deadlines must
+    /// be recomputed.
     pub fn correct(&mut self) -> bool {
         if !self.agreed.is_known() || mutants::active("time-of-one-clock") {
             return false;
@@ -162,7 +162,8 @@ fn slower(passed: Duration) -> Duration {
     passed - passed / SLOWER
 }
 
-/// The time in one log, which may be ahead of this node's: somebody has led whose clock was, or this one was set back.
+/// A log's time, which is ahead of this node's if an earlier leader's clock was, or the local clock
+/// was set back.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LogTime {
     ahead: Duration,
@@ -228,7 +229,7 @@ mod tests {
             assert_eq!(stamps.now(), timestamp(NOW));
             clock.advance(HOUR);
             assert_eq!((stamps.correct(), stamps.now()), (false, timestamp(NOW + HOUR)));
-            // Somebody sets the machine's clock.
+            // The wall clock jumps.
             clock.jump_wall(NOW + HOUR);
             assert_eq!((stamps.correct(), stamps.now()), (false, timestamp(NOW + HOUR)));
             assert_eq!(agreed.error(&*clock), None);

@@ -31,7 +31,7 @@ use super::replica::{MembersWanted, freshness::Freshness};
 use crate::dispatch::Owner;
 use crate::partition::budget::Share;
 
-/// See the file's header.
+/// The deterministic core of one replica.
 #[derive(Debug)]
 pub struct Partition {
     pub(super) machine: Machine,
@@ -64,7 +64,7 @@ pub struct Partition {
     pub(super) wanted: u64,
     /// Who should take part, if anybody said so.
     pub(super) wanted_members: Option<MembersWanted>,
-    /// Who owns the hub, as the node has heard last.
+    /// The hub's owner, as last known to this node.
     pub(super) owner_heard: Option<Owner>,
     /// What entries have come to, for the other replicas once they are committed. Rises.
     pub(super) sums: VecDeque<Sum>,
@@ -75,7 +75,7 @@ pub struct Partition {
     /// The last output given to the log, and the last it has durably.
     written: u64,
     persisted: u64,
-    /// The last one that somebody waits for, unless that takes long.
+    /// The last one that is awaited, unless that takes long.
     pub(super) awaited: u64,
     /// Set while the log driver has proposals that it was not asked about: all of a batch at once.
     asked: Option<Haste>,
@@ -103,7 +103,7 @@ pub struct Partition {
 /// Whether new records start a commit of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Haste {
-    /// Somebody waits for them.
+    /// The records are urgent.
     Now,
     /// What they lead to will bring a commit soon; they ride along with it.
     Rides,
@@ -114,7 +114,7 @@ enum Haste {
 pub(super) enum Storing {
     Idle,
     Busy,
-    /// There was no room for the last one.
+    /// There was no space for the last one.
     Deferred,
 }
 
@@ -131,10 +131,10 @@ pub enum Halt {
     /// The tables cannot be read or hold something else than was written.
     #[error("read the tables: {0}")]
     Tables(#[from] storage::Error),
-    /// The node log or the tables have failed, as whoever used them says.
+    /// The WAL or the tables reported a failure.
     #[error("{0}")]
     Storage(String),
-    /// What it holds is damaged, as whoever read it says.
+    /// A reader found the replica's data corrupt.
     #[error("{0}")]
     Damaged(String),
     /// A row does not decode.
@@ -143,7 +143,7 @@ pub enum Halt {
     /// A committed entry does not decode.
     #[error("decode entry {id}: {why}")]
     Entry {
-        /// Which.
+        /// The entry's log position.
         id: LogId,
         /// What the decoder says.
         why: String,
@@ -362,7 +362,7 @@ impl Partition {
             }
             Event::Stirred => self.feed(replication::Input::Stir)?,
             Event::TimeSet => {
-                // What a leader waits for is found anew, by the new time, when it takes its office again.
+                // Deadlines are recomputed in the new time when leadership resumes.
                 self.leave_office(outputs);
                 self.ride_until = self.ride_until.map(|_| now);
                 self.dirty_since = self.dirty_since.map(|_| now);
@@ -416,7 +416,7 @@ impl Partition {
         {
             outputs.messages.extend(output.messages.into_iter().map(|message| (message.to.0, message.bytes)));
             if output.records.is_empty() && self.written == self.persisted {
-                // Nothing is on its way to the disk, so everything before is durable already.
+                // No write is in flight, so all earlier outputs are durable.
                 self.written = output.number;
                 self.persisted = output.number;
                 self.feed(replication::Input::Persisted { number: output.number })?;
@@ -435,8 +435,9 @@ impl Partition {
         self.release(outputs)
     }
 
-    /// When what rides is written at the latest, with one more record. One that need not be durable has to be in
-    /// the end: replicas let go only of what their logs vouch for, and the node log only of what it was told.
+    /// The write deadline for deferred records, after adding one. Non-urgent records must be
+    /// persisted eventually: replicas compact only what has a durability marker, and the WAL frees
+    /// only what is recorded as compacted.
     fn rides_until(&self, is_urgent: bool, now: Timestamp) -> Option<Timestamp> {
         let patience = if is_urgent { self.tuning.ride_along } else { self.tuning.checkpoint_age };
         let until = now.plus(patience);
@@ -475,7 +476,8 @@ impl Partition {
         self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
         self.advance_asked(now, outputs)?;
-        // Before the chores: the work that they offer is built from the rows that they have just read.
+        // Before the leader tasks: the work that they offer is built from the rows that they have
+        // just read.
         if let Some(bytes_max) = self.row_share.hold(self.rows.bytes()) {
             self.rows.evict(bytes_max);
             self.row_share.hold(self.rows.bytes());
@@ -521,7 +523,7 @@ impl Partition {
         self.change_share.hold(0);
     }
 
-    /// Where the group has others, one of them leads soon, and whoever asks is sent there.
+    /// In a replicated group another replica soon leads, and the caller is redirected.
     pub(super) fn why_not(&self, halt: String) -> Unavailable {
         if self.group.is_lone_voter() { Unavailable::Halted(halt) } else { Unavailable::NotLeading }
     }

@@ -52,23 +52,24 @@ pub trait LeadershipListener: Send + std::fmt::Debug {
 /// What the partitions of a task hub share; the catalog has none.
 #[derive(Debug)]
 pub struct HubLinks {
-    /// Who gets which work item.
+    /// Assigns work items to workers.
     pub dispatch: Dispatch,
-    /// The ways to the hub's partitions.
+    /// Routes to the hub's partitions.
     pub routes: Vec<Box<dyn PartitionRoute>>,
-    /// Those who wait on instances.
+    /// Callers waiting for instance changes.
     pub watchers: Watchers,
-    /// What is counted.
+    /// The hub's metrics.
     pub metrics: HubMetrics,
-    /// What this node's settings want of the hub's feed, if they want one.
+    /// The feed configuration from this node's settings, if any.
     pub feed: Option<ConfigureFeed>,
-    /// Those who deliver lifecycle events, by partition. The number rises where letters may be wanted.
+    /// Wakes webhook senders, by partition. The value increases when dead letters may need
+    /// redelivery.
     pub feeds: Vec<watch::Sender<u64>>,
-    /// Those who wait for the ticks of schedules, by partition.
+    /// Notifies schedule tickers, by partition.
     pub schedules: Vec<ScheduleMoves>,
-    /// Which site owns the hub, as the catalog last said to this node.
+    /// The last lease record received from the catalog.
     pub lease: watch::Sender<Option<Lease>>,
-    /// Workers that were sent away.
+    /// Rejected workers of non-owner apps.
     pub strangers: OtherAppWorkers,
     /// The backup that the hub was restored from, if any.
     pub origin: Option<Origin>,
@@ -93,41 +94,41 @@ fn wake(watched: &[watch::Sender<u64>], partition: PartitionId, counts: u64) {
     }
 }
 
-/// See the file's header.
+/// Connects a core's outputs to the WAL, dispatcher, waiters and other replicas.
 #[derive(Debug)]
 pub struct EffectExecutor {
     /// Which partition of the hub this is.
     pub partition: PartitionId,
-    /// Which replica of it, and how others are reached.
+    /// The replica's identity and its links to the group.
     pub seat: Arc<ReplicaHandle>,
-    /// The thread that carries rows.
+    /// The snapshot thread.
     pub copies: Mailbox<SnapshotJob>,
     /// Where this partition is reached.
     pub address: Address,
     /// The hub's shared parts.
     pub hub: Option<Arc<HubLinks>>,
-    /// The node log.
+    /// The WAL.
     pub log: SharedLog,
-    /// The store thread.
+    /// The checkpoint thread.
     pub stores: Mailbox<StoreJob>,
-    /// Counters.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Records nobody waits for, until one comes along that somebody does.
+    /// Non-urgent records, deferred until the next urgent one.
     pub riding: Vec<storage::Record>,
-    /// The log has to vouch for some of `riding`.
+    /// Whether `riding` needs a durability marker.
     pub riding_vouch: bool,
     /// The last output among `riding`, and the last one given to the log.
     pub riding_number: u64,
     /// See `riding_number`.
     pub written: u64,
-    /// Says when this partition leads.
+    /// Notified of leadership changes.
     pub lead: Box<dyn LeadershipListener>,
-    /// Has the node look at the catalog, and tell its replicas who should take part.
+    /// Wakes the reconciler, which sends replicas their desired membership.
     pub follow: Arc<Notify>,
 }
 
 impl EffectExecutor {
-    /// Takes records for the log. They ride until there is haste; whether there is.
+    /// Buffers WAL records. Returns whether they must be written now.
     pub(super) fn gather(&mut self, outputs: impl Iterator<Item = LogOutput>, flush: bool) -> bool {
         let mut urgent = flush;
         for output in outputs {
@@ -139,7 +140,7 @@ impl EffectExecutor {
         urgent && self.riding_number > self.written
     }
 
-    /// Gives what was gathered to the log thread.
+    /// Sends the buffered records to the WAL thread.
     pub(super) fn hand_over(&mut self) {
         self.written = self.riding_number;
         let records = std::mem::take(&mut self.riding);
@@ -148,13 +149,14 @@ impl EffectExecutor {
         self.log.send(log_writer::Job::Append { owner, number, records, vouch });
     }
 
-    /// Whether what was gathered may be written by whoever has it, given that the log has everything up to
-    /// output `durable`: records of a group keep their order.
+    /// Whether an inline write preserves the group's record order, given that outputs up to
+    /// `durable` are persisted.
     pub(super) fn may_write(&self, durable: u64) -> bool {
         !self.riding_vouch && self.written <= durable
     }
 
-    /// Makes what was gathered durable, on this thread or else on the log's. `Some`: it is, up to this output.
+    /// Persists the buffered records inline and returns the last durable output, or passes them to
+    /// the WAL thread and returns `None`.
     pub(super) fn write(&mut self) -> Option<u64> {
         if !self.log.write_now(&self.riding) {
             self.hand_over();
@@ -165,7 +167,7 @@ impl EffectExecutor {
         Some(self.written)
     }
 
-    /// Says what workers there are for this partition's work at another site.
+    /// Reports which of this partition's work the workers at another site can run.
     pub(super) fn judge(&self, fitness: &mut WorkerCoverage) {
         if let Some(hub) = &self.hub {
             hub.dispatch.judge(self.partition, fitness);
@@ -181,7 +183,7 @@ impl EffectExecutor {
         });
     }
 
-    /// Gives the rows to replicas that entries cannot bring up to date.
+    /// Sends snapshots to replicas that the log cannot catch up.
     pub(super) fn carry(&self, partition: &mut Partition, behind: impl Iterator<Item = u64>) {
         for to in behind {
             if !self.seat.begin_carrying(to) {
@@ -196,7 +198,7 @@ impl EffectExecutor {
                     let send = OutgoingSnapshot { seat: Arc::clone(&self.seat), to, rows, members };
                     self.copies.send(SnapshotJob::Send(Box::new(send)));
                 }
-                // The tables are older than the log: the partition learns of that itself.
+                // The tables are older than the log, which the core detects on its own.
                 Ok((None, _)) => self.seat.end_carrying(to),
                 Err(why) => {
                     let (seat, members) = (Arc::clone(&self.seat), partition.group().members().clone());
@@ -206,10 +208,10 @@ impl EffectExecutor {
         }
     }
 
-    /// Rows that were brought take the place of this replica's, if the log says so.
+    /// Installs a received snapshot if the log has accepted it.
     pub(super) fn replace(&self, partition: &Partition, replaced: Option<u64>) {
         let Some(index) = replaced else {
-            // The log of one that has halted may rely on them at the next start.
+            // A halted replica's log may need the snapshot at the next start.
             if !partition.is_replaced() && partition.halted.is_none() {
                 self.seat.discard_brought();
             }
@@ -229,7 +231,7 @@ impl EffectExecutor {
         match (perform, self.hub.as_deref()) {
             (Perform::Leading(epoch), hub) => {
                 self.metrics.partitions.leader_changes.inc();
-                // A new leader has forgotten who should take part.
+                // A new leader has discarded the desired membership.
                 self.seat.has_heard(&MembersWanted::default());
                 self.lead.begins(epoch);
                 self.follow.notify_one();
@@ -306,7 +308,7 @@ impl EffectExecutor {
         self.lead.ended();
         if let Some(hub) = hub {
             hub.dispatch.reset(self.partition);
-            // Or it is said when the next leader is heard.
+            // Otherwise this happens when the next leader is known.
             if hub.route(self.partition).is_some_and(|route| route.is_at().is_some()) {
                 hub.dispatch.led_elsewhere(self.partition);
             }
@@ -326,7 +328,7 @@ impl EffectExecutor {
     /// worker can take is marked as stuck.
     pub(super) fn hand_out(&self, partition: &mut Partition, work: &Work, grant: Grant, now: Timestamp) {
         if !partition.may_hand_out(work) {
-            // It waits again until the partition says that it leads no more.
+            // The item is requeued until the partition reports the loss of leadership.
             return drop(grant);
         }
         let Some(grant) = grant.when_read() else { return };
@@ -351,7 +353,7 @@ impl EffectExecutor {
         self.tell(hub, to, Command::ReceiveMessages(messages));
     }
 
-    /// Wherever it is led; what gets lost is sent again.
+    /// Sends to the partition's leader. Lost messages are resent.
     fn tell(&self, hub: &HubLinks, to: PartitionId, command: Command) {
         if let Some(route) = hub.route(to) {
             route.tell(Request::Partition(command));
@@ -363,7 +365,7 @@ impl EffectExecutor {
         tracing::warn!(code, hub, partition, instance, "{}", of.title);
     }
 
-    /// How many of this node have a trouble.
+    /// The gauge of local replicas with this condition.
     pub(super) fn replicas_with(&self, trouble: Trouble) -> &Gauge {
         match trouble {
             Trouble::WitnessFull => &self.metrics.partitions.witnesses_full,
@@ -372,7 +374,7 @@ impl EffectExecutor {
         }
     }
 
-    /// A trouble has begun, or is over.
+    /// Reports that a condition has started or cleared.
     pub(super) fn tell_trouble(&self, trouble: Trouble, stands: bool) {
         let (hub, partition) = (self.seat.hub.0, self.partition.0);
         let code = match trouble {

@@ -15,20 +15,20 @@ use crate::transport::frame::{self, RowsTaken};
 /// Something for the store thread.
 #[derive(Debug)]
 pub enum StoreJob {
-    /// A checkpoint of one partition; its owner hears `Stored { upto }`.
+    /// A checkpoint of one partition; its owner receives `Stored { upto }`.
     Store {
         /// Whom to tell.
         owner: Address,
-        /// Where.
+        /// The table file to write.
         tables: Arc<Tables>,
-        /// What.
+        /// The row changes to persist.
         batch: Batch,
         /// The last entry in it.
         upto: u64,
     },
     /// These are open from now on.
     Opened(Weak<Tables>),
-    /// End.
+    /// Stops the thread.
     Stop,
 }
 
@@ -59,10 +59,10 @@ pub enum SnapshotJob {
     Taken {
         /// On this node.
         from: NodeId,
-        /// Which.
+        /// The snapshot to send.
         taken: RowsTaken,
     },
-    /// End.
+    /// Stops the thread.
     Stop,
 }
 

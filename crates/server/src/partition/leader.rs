@@ -99,7 +99,7 @@ impl Settled {
     }
 }
 
-/// See the file's header.
+/// State that lives for one period of active leadership.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Leader {
@@ -122,7 +122,7 @@ pub(super) struct Leader {
     pub terminations: VecDeque<(Timestamp, InstanceId, String)>,
     /// Where handing out what was left by earlier leaders goes on.
     pub outstanding: Option<Cursor>,
-    /// Offers found no room since that began.
+    /// Offers have been dropped for lack of capacity since that began.
     missed: bool,
     pub follow_ups: FollowUps,
     /// When to look again for all of this in state, because the log has refused some of it.
@@ -160,8 +160,8 @@ impl Leader {
         self.again_at.take_if(|at| *at <= now).is_some()
     }
 
-    /// Offers found no room and there is some: all is offered again. What is under way comes to its end first, or
-    /// whatever comes last would never be offered while there is room every moment.
+    /// Offers everything again once there is capacity. A scan in progress finishes first, or
+    /// constant restarts would starve the last items.
     pub(super) fn offer_again(&mut self) {
         match self.outstanding {
             Some(_) => self.missed = true,
@@ -174,13 +174,13 @@ impl Leader {
         self.outstanding = next.or_else(|| std::mem::take(&mut self.missed).then(Cursor::default));
     }
 
-    /// Gives back room for effects that are not held any more.
+    /// Frees unused capacity in the effect buffers.
     pub(super) fn shrink(&mut self) {
         self.held.shrink_to_fit();
         self.terminations.shrink_to_fit();
         self.follow_ups.waiting.shrink_to_fit();
         if self.reads.is_empty() {
-            // An emptied map keeps room for eleven answers.
+            // An emptied map retains a node of eleven entries.
             self.reads = BTreeMap::new();
         }
     }

@@ -20,7 +20,7 @@ use crate::partition::payloads::part_of;
 
 /// Children that one entry rewinds: a small message writes a whole history again.
 const REWINDS_MAX: usize = 8;
-/// What a narrow link is taken to carry, twice over, within `Tuning::resend_after`.
+/// A slow link is assumed to carry twice this within `Tuning::resend_after`.
 const BYTES_IN_A_WAIT: usize = 512 << 10;
 
 /// Follow-ups proposed in one round. Of timers that are due together each fires a page
@@ -45,8 +45,8 @@ impl Partition {
         self.hand_out_outstanding(outputs)
     }
 
-    /// A leader that could not hand over goes on. What it was refused meanwhile still follows from
-    /// its rows, and who owns them may have been refused too.
+    /// Resumes after a failed leadership transfer. Re-derives the proposals refused meanwhile,
+    /// including a change of owner.
     fn look_again(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
         if !leader.looks_again(now) {
@@ -74,7 +74,7 @@ impl Partition {
             let leader =
                 self.leader.as_mut().filter(|it| it.terminations.front().is_some_and(|due| due.0 < now));
             let Some((_, id, execution)) = leader.and_then(|it| it.terminations.pop_front()) else { break };
-            // Most have ended when their time is over.
+            // Most instances end before the timeout.
             let found = self.see(|rows| view::instance(rows, &id, false))?;
             if found.is_none_or(|found| found.execution != execution || found.completed.is_some()) {
                 continue;
@@ -104,8 +104,7 @@ impl Partition {
         Ok(())
     }
 
-    /// One page of what state says is unfinished. It may name what is already on its way: whoever
-    /// performs effects recognises that.
+    /// Emits one page of unfinished effects. The executor ignores those already in flight.
     fn hand_out_outstanding(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(cursor) = self.leader.as_mut().and_then(|leader| leader.outstanding.take()) else {
             return Ok(());
@@ -119,8 +118,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The causes of these messages are committed. Beyond a page that is under way they wait in the outbox, and not
-    /// before the other partition's clients.
+    /// Releases messages whose causes are committed. Only one page is in flight; the rest waits in
+    /// the outbox so as not to delay the receiver's clients.
     pub(super) fn send_upto(
         &mut self,
         to: PartitionId,
@@ -185,7 +184,8 @@ impl Partition {
         Ok(())
     }
 
-    /// A page is on its way. Sent again while it still is, a long one would fill a narrow link with copies of itself.
+    /// Records a page as in flight. Resending a large page too early would saturate a slow link
+    /// with duplicates.
     fn note_sent(&mut self, to: PartitionId, last: u64, bytes: usize) {
         let (now, wait) = (self.time.at(self.node_time), self.tuning.resend_after);
         let Some(leader) = &mut self.leader else { return };
@@ -193,12 +193,12 @@ impl Partition {
         let waits = u32::try_from(bytes / BYTES_IN_A_WAIT).unwrap_or(u32::MAX);
         sent.long.extend((waits > 0).then_some((last, waits)));
         sent.upto = last;
-        // It is the oldest that has been waited for long enough: those behind a gap are not taken.
+        // Time out from the oldest page, because the receiver rejects messages after a gap.
         sent.again_at.get_or_insert(now.plus(sent.patience(wait)));
     }
 
-    /// Gives a partition the large texts that messages for it name, so that they are there first; up to
-    /// which message. What is on its way twice is stored once.
+    /// Sends the large payloads that messages reference ahead of them, and returns the last message
+    /// covered. Duplicates are stored once.
     fn provide(
         &mut self,
         to: PartitionId,
@@ -206,7 +206,7 @@ impl Partition {
         outputs: &mut Outputs,
     ) -> Result<u64, Halt> {
         let machine = self.machine;
-        // What our own messages to ourselves name is here.
+        // Payloads of messages to this partition are already here.
         if to == machine.partition() || mutants::active("messages-sent-without-their-payloads") {
             return Ok(last);
         }
@@ -233,7 +233,7 @@ impl Partition {
         Ok(last)
     }
 
-    /// A partition has our messages durably: goes on with the next page.
+    /// Sends the next page after a durable acknowledgement.
     pub(super) fn on_acknowledged(
         &mut self,
         from: PartitionId,
@@ -255,7 +255,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Starts over with the first unacknowledged message of each partition that has been silent.
+    /// Resends from the first unacknowledged message to each partition that has timed out.
     fn send_again(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
         let mut silent = Vec::new();

@@ -21,21 +21,22 @@ use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 
-/// Something for the log thread.
+/// A request to the WAL thread.
 #[derive(Debug)]
 pub enum Job {
-    /// Records of one partition; their owner hears `Persisted { number }`.
+    /// Records of one partition; their owner receives `Persisted { number }`.
     Append {
-        /// Whom to tell.
+        /// The replica to notify.
         owner: Address,
         /// The highest number among them.
         number: u64,
         /// In order.
         records: Vec<Record>,
-        /// Damage to these must never pass for an unfinished write: a vote is among them.
+        /// Write a durability marker: the records include a vote, so corruption must not look like
+        /// a torn write.
         vouch: bool,
     },
-    /// A runner has written: look whether the log is idle.
+    /// A runner wrote inline: start watching for idleness.
     Watch,
     /// Close the log cleanly and end.
     Close {
@@ -44,7 +45,7 @@ pub enum Job {
     },
 }
 
-/// How the log is kept. Nobody outside can guess the ordinals of its segments.
+/// WAL options, with unpredictable segment ordinals.
 pub fn options(segment_bytes: u64, entropy: &dyn Entropy) -> storage::log::Options {
     let mut bytes = [0; 8];
     entropy.fill(&mut bytes);
@@ -58,26 +59,26 @@ const RETRY: Duration = Duration::from_millis(250);
 /// How long an idle log waits before it records how far it is durable.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// A runner does not wait for a disk that takes longer: others of its partitions would wait too.
+/// Runners do not write inline to a slower disk, which would stall their other partitions.
 const QUICK: Duration = Duration::from_millis(1);
-/// A sync that takes longer is worth a line.
+/// Slower syncs are logged.
 const SLOW: Duration = Duration::from_secs(1);
 
 /// Bytes of entries in one append; what waits is split into several, with one sync for all.
 const APPEND_BYTES: usize = 8 << 20;
 
-/// The node log as those see it who have records. Clones are the same log.
+/// A cloneable handle for writing to the WAL.
 #[derive(Debug, Clone, Default)]
 pub struct SharedLog {
     jobs: Mailbox<Job>,
     /// `None`: not open yet, or closed.
     open: Arc<Mutex<Option<OpenLog>>>,
-    /// Of the log thread.
+    /// The WAL thread's liveness signal.
     pulse: Pulse,
     limp: Arc<Limp>,
 }
 
-/// The log, and what is measured of it. Whoever has it may write.
+/// The WAL and its metrics. The lock holder may write.
 #[derive(Debug)]
 struct OpenLog {
     log: Wal,
@@ -90,26 +91,26 @@ struct OpenLog {
     watch: Watch,
 }
 
-/// Whether the log thread looks if the log is idle, to note how far it is durable.
+/// Whether the WAL thread is waiting for idleness to write a durability marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Watch {
-    /// It sleeps, and must be told that somebody writes.
+    /// It is asleep; an inline writer must wake it.
     Asleep,
-    /// It will look.
+    /// A check is scheduled.
     Awake,
-    /// It will look, and runners have written since it did last.
+    /// A check is scheduled, and runners have written since the last one.
     Used,
 }
 
 impl SharedLog {
-    /// From now on it takes records.
+    /// Starts accepting records.
     pub fn open(&self, log: Wal, metrics: LogMetrics, clock: Arc<dyn Clock>) {
         let (counted, sync_took, watch) = (Usage::default(), Duration::ZERO, Watch::Asleep);
         let limp = Arc::clone(&self.limp);
         *self.lock() = Some(OpenLog { log, metrics, clock, counted, sync_took, limp, watch });
     }
 
-    /// Gives the log thread something to do.
+    /// Queues a job for the WAL thread.
     pub fn send(&self, job: Job) {
         self.jobs.send(job);
     }
@@ -126,8 +127,8 @@ impl SharedLog {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes records durable before it returns, if the log is free and its disk quick. `false`: it has not,
-    /// and they are the log thread's. All that their group had given out before must be durable already.
+    /// Persists records inline if the WAL is free and the disk fast. On `false`, the caller must
+    /// send them to the WAL thread. All earlier records of their group must be durable.
     pub fn write_now(&self, records: &[Record]) -> bool {
         let mut open = match self.open.try_lock() {
             Ok(open) => open,
@@ -149,7 +150,7 @@ impl SharedLog {
 }
 
 impl OpenLog {
-    /// Makes what was appended durable: so many entries.
+    /// Syncs the appended records, which contain `entries` entries.
     fn sync(&mut self, entries: u64) -> Result<(), storage::Error> {
         let begun = self.clock.monotonic();
         self.log.sync()?;
@@ -164,7 +165,7 @@ impl OpenLog {
         Ok(())
     }
 
-    /// Brings the counters up to what the log says of itself.
+    /// Updates the metrics from the WAL's counters.
     fn count(&mut self) {
         let (usage, counted, metrics) = (self.log.usage(), &mut self.counted, &self.metrics);
         metrics.syncs.inc_by(usage.syncs - counted.syncs);
@@ -178,8 +179,8 @@ impl OpenLog {
         *counted = usage;
     }
 
-    /// Notes how far the log is durable, if nobody has written since this was asked last. `false`: somebody
-    /// has, and it is to be asked again.
+    /// Writes a durability marker if nothing was written since the last call. On `false`, call
+    /// again later.
     fn rest(&mut self) -> Result<bool, storage::Error> {
         if self.watch == Watch::Used {
             self.watch = Watch::Awake;
@@ -228,7 +229,7 @@ struct Batch {
     entries: u64,
     vouch: bool,
     owners: Vec<(Address, u64)>,
-    /// Of each owner.
+    /// Each owner's group.
     groups: Vec<Option<GroupKey>>,
 }
 
@@ -236,14 +237,14 @@ struct Writer<'a> {
     shared: &'a SharedLog,
     /// Jobs that came while the disk was full.
     waiting: Vec<Job>,
-    /// Who was told that the disk is full.
+    /// Replicas notified of the full disk.
     refused: Vec<Address>,
-    /// Whoever waits for the log to close: nothing is begun any more.
+    /// A pending close request, after which no new work starts.
     close: Close,
 }
 
 impl Writer<'_> {
-    /// The log is idle, and notes how far it is durable; or runners have written.
+    /// Writes a durability marker unless runners have written meanwhile.
     fn rest(&self) -> bool {
         let mut open = self.shared.lock();
         let Some(open) = open.as_mut() else { return true };
@@ -253,7 +254,7 @@ impl Writer<'_> {
         })
     }
 
-    /// Puts jobs behind what a batch has.
+    /// Appends jobs to a batch.
     fn gather(&mut self, jobs: Vec<Job>, batch: &mut Batch) {
         for job in jobs {
             match job {
@@ -312,7 +313,7 @@ impl Writer<'_> {
         let mut rest = VecDeque::from(portions(std::mem::take(&mut batch.records)));
         while let Some(mut portion) = rest.pop_front() {
             let Err(error) = open.log.append(&portion) else { continue };
-            // The log is as it was: what contradicts one group's records is that group's trouble alone.
+            // The WAL is unchanged, and the error affects only that group.
             if let storage::Error::Refused { group, .. } | storage::Error::Quarantined { group } = error {
                 tracing::error!(code = error.code(), %error, "the WAL rejected a partition's records; halting the partition");
                 portion.retain(|record| record.group() != group);
@@ -321,7 +322,7 @@ impl Writer<'_> {
                 continue;
             }
             self.wait_if_full(open, &batch.owners, error)?;
-            // What has come meanwhile is tried with it, in order: a compaction among that may be the room.
+            // Retry together with newer jobs, in order: one may be a compaction that frees space.
             batch.records = portion.into_iter().chain(rest.into_iter().flatten()).collect();
             let waiting = std::mem::take(&mut self.waiting);
             self.gather(waiting, batch);
@@ -341,8 +342,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A full disk is waited for: nothing of this was promised, and the log goes on once there is
-    /// room. Only a stop does not wait. `Ok`: it is to be tried again.
+    /// Waits out a full disk, unless stopping; nothing in the batch was acknowledged. `Ok` means
+    /// retry.
     fn wait_if_full(
         &mut self,
         open: &OpenLog,
@@ -405,8 +406,9 @@ fn entries(records: &[Record]) -> u64 {
 }
 
 /// Records in order, in portions of at most [`APPEND_BYTES`] or one entry. Splitting the entries of
-/// one record is harmless: a crash between two portions leaves a shorter log, and nobody was told. Only entries begin
-/// a portion: a replica that begins blank must not be found ended, or begun without its state.
+/// one record is harmless: a crash between two portions leaves a shorter log, and nothing was
+/// acknowledged. Only entries begin a portion: a replica that wipes its data must not be found
+/// ended, or begun without its state.
 fn portions(records: Vec<Record>) -> Vec<Vec<Record>> {
     let mut portions = vec![Vec::new()];
     let mut bytes = 0;
@@ -443,7 +445,7 @@ fn portions(records: Vec<Record>) -> Vec<Vec<Record>> {
     portions
 }
 
-/// What a record without entries is taken for.
+/// The assumed size of a record without entries.
 const SMALL_RECORD_BYTES: usize = 64;
 
 fn size(entries: &[bytes::Bytes]) -> usize {
@@ -509,7 +511,7 @@ mod tests {
         assert_eq!(metrics.commits.get(), 0, "no entry was written");
     }
 
-    /// Waits until the log's owner hears that the disk is full.
+    /// Waits for the disk-full notification.
     fn hear_full(owner: &RunnerHandle) {
         let mut heard = Vec::new();
         owner.mail().receive(&mut heard, || None);
@@ -568,7 +570,7 @@ mod tests {
             records: vec![record],
         };
         shared.send(job(2, Record::Compacted { group: GROUP, upto }));
-        // So that it does not wait for ever where no room is made.
+        // Avoid waiting forever if no space is freed.
         shared.send(Job::Close { done: std::sync::mpsc::sync_channel(1).0 });
         let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
         writer.work(vec![job(1, long(upto + 1))]);

@@ -15,12 +15,12 @@ use prost::Message as _;
 use super::messages::Request;
 use crate::dispatch::Owner;
 
-/// See the file's header.
+/// The state machine that a core runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Machine {
     /// This partition of a hub of so many.
     Partition {
-        /// Which.
+        /// The partition's number within its hub.
         id: PartitionId,
         /// Of how many.
         of: u32,
@@ -103,7 +103,7 @@ impl Machine {
                 let effects = catalog::try_apply(rows, id, entry)?;
                 let reply = effects.into_iter().find_map(|effect| match effect {
                     catalog::Effect::Reply(reply) => Some(Box::new(reply)),
-                    // Hubs are opened and closed by whoever asked, and by every start from the list.
+                    // The requester opens and closes hubs, and startup opens those listed.
                     catalog::Effect::Open(_) | catalog::Effect::Close(_) | catalog::Effect::Remove(_) => None,
                 });
                 Ok(Applied { effects: Effects::none(), catalog: reply })
@@ -143,7 +143,7 @@ impl Machine {
         }
     }
 
-    /// The large texts that messages name, each with the number of its message.
+    /// The large payloads that messages name, each with the number of its message.
     pub(super) fn outbox_references(
         self,
         rows: &WorkingSet,

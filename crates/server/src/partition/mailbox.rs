@@ -33,7 +33,7 @@ enum Receiver {
 /// Why a receiver waits no more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Woken {
-    /// There is something, or somebody has nudged it.
+    /// An item arrived, or the receiver was nudged.
     Called,
     /// Its patience is over.
     Late,
@@ -66,7 +66,7 @@ impl<T> Mailbox<T> {
         self.wake_for(queue);
     }
 
-    /// Adds an item, and leaves it to the caller that somebody looks at it: see [`Self::wake`].
+    /// Adds an item without waking the receiver; see [`Self::wake`].
     pub(super) fn put(&self, item: T) {
         self.queue().items.push(item);
     }
@@ -147,7 +147,7 @@ impl<T> Mailbox<T> {
                 }
             };
         }
-        // Somebody may have come between the end of the time and the lock.
+        // A sender may have arrived between the timeout and the lock.
         let was_nudged = std::mem::replace(&mut queue.receiver, Receiver::Works) == Receiver::Nudged;
         let woken = if queue.items.is_empty() && !was_nudged { woken } else { Woken::Called };
         (queue, woken)

@@ -99,11 +99,11 @@ impl Request {
 /// Why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    /// Nothing was changed: this replica does not lead, has not begun to, or waits for a voter. A caller hears it
-    /// only when that was so of all who were asked.
+    /// Nothing was changed: this replica is not an active leader, or waits for a voter. Reported to
+    /// a caller only if every replica tried returned it.
     #[error("the partition has no active leader; nothing was changed")]
     NotLeading,
-    /// Nothing was changed: this node hears too few seeds to serve anybody.
+    /// Nothing was changed: this node cannot reach a quorum of seed nodes.
     #[error("this node stopped serving: it cannot reach a quorum of seed nodes; nothing was changed")]
     NotServing,
     /// Nothing was changed: too much is waiting already.
@@ -112,7 +112,7 @@ pub enum Unavailable {
     /// Nothing was changed: the partition has stopped for a reason that a person must look at.
     #[error("the partition has halted: {0}; nothing was changed")]
     Halted(String),
-    /// Nothing was changed: the disk has no room for another entry.
+    /// Nothing was changed: the disk has no space for another entry.
     #[error("the disk is full; nothing was changed")]
     DiskFull,
     /// Nothing was changed: the request is larger than a log entry may be.
@@ -164,16 +164,16 @@ pub enum Settled {
 /// Everything that can reach a partition core.
 #[derive(Debug)]
 pub enum Event {
-    /// A command; with a ticket where somebody waits for its outcome.
+    /// A command, with a ticket if a caller awaits the reply.
     Asked {
-        /// What.
+        /// The command to propose.
         request: Box<Request>,
         /// Who waits.
         ticket: Option<Ticket>,
     },
     /// A read.
     Questioned {
-        /// What.
+        /// The query to evaluate.
         question: Query,
         /// Who waits.
         ticket: Ticket,
@@ -202,7 +202,7 @@ pub enum Event {
     },
     /// Who should take part in the group; the leader sees to it, a step with each tick.
     Wanted(MembersWanted),
-    /// Who owns the hub now, as far as this node has heard.
+    /// The hub's owner, as last known to this node.
     OwnedBy(Owner),
     /// Hand leadership over, if this replica has it.
     HandOver {
@@ -225,20 +225,20 @@ pub enum Event {
     Woke,
     /// It is another time than was thought, maybe an earlier one.
     TimeSet,
-    /// The disk refused room for a log record, or has room again.
+    /// The disk has become full, or has space again.
     DiskFull(bool),
     /// The node has stalled, or goes on again (`node::cluster::watchdog`).
     Stalled(bool),
-    /// Offers were dropped for want of room, and there is room again: offer everything outstanding.
+    /// The matcher dropped offers and has capacity again: offer everything outstanding.
     Refill,
-    /// The tables could not take a transaction for want of room: it is tried again later.
+    /// A checkpoint failed for lack of disk space, and will be retried.
     StoreDeferred,
-    /// The node log or the tables have failed for good.
+    /// The WAL or the tables have failed permanently.
     Failed {
         /// What happened.
         why: String,
     },
-    /// Somebody who read this replica's rows has found them damaged.
+    /// A reader found this replica's rows corrupt.
     Damaged {
         /// What was found.
         why: String,
@@ -262,14 +262,14 @@ impl Event {
     }
 }
 
-/// Records for the node log.
+/// Records for the WAL.
 #[derive(Debug)]
 pub struct LogOutput {
     /// To give back in [`Event::Persisted`].
     pub number: u64,
     /// What to write.
     pub records: Vec<storage::Record>,
-    /// Somebody waits for it: start a commit. Otherwise it rides along with the next one.
+    /// Whether to start a commit now, rather than wait for the next one.
     pub urgent: bool,
     /// What makes it durable.
     pub proof: replication::SyncLevel,
@@ -298,7 +298,7 @@ pub enum Perform {
     },
     /// Offer an activity to workers.
     OfferActivity {
-        /// Which.
+        /// Identifies the scheduled activity.
         activity: ActivityKey,
         /// Its name.
         name: String,
@@ -313,7 +313,7 @@ pub enum Perform {
     TurnEnded(InstanceId, Ended),
     /// An activity's completion was applied.
     ActivityEnded(ActivityKey, Ended),
-    /// Give a partition of the same hub a part of a large text that messages will name.
+    /// Give a partition of the same hub a part of a large payload that messages will name.
     Provide {
         /// The receiver.
         to: PartitionId,
@@ -324,7 +324,7 @@ pub enum Perform {
     Deliver {
         /// The receiver.
         to: PartitionId,
-        /// What.
+        /// The page of messages to deliver.
         messages: ReceiveMessages,
     },
     /// Tell a partition of the same hub what has arrived durably.
@@ -361,7 +361,7 @@ pub enum Perform {
 /// Everything one or more steps produced, in the order it must be dealt with.
 #[derive(Debug, Default)]
 pub struct Outputs {
-    /// For the node log, in order.
+    /// For the WAL, in order.
     pub log: Vec<LogOutput>,
     /// Records that were to ride along have waited long enough: start a commit.
     pub flush: bool,
@@ -369,7 +369,7 @@ pub struct Outputs {
     pub messages: Vec<(u64, Bytes)>,
     /// Effects to perform, in order.
     pub perform: Vec<Perform>,
-    /// Answers.
+    /// Replies and query results, by ticket.
     pub settled: Vec<(Ticket, Settled)>,
     /// Replicas that entries cannot bring up to date: each needs the rows as they are in the tables now.
     /// Said again with each tick until they have come.

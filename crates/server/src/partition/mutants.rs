@@ -1,7 +1,7 @@
-//! Bugs put in on purpose, one at a time, to prove that the simulation finds them.
+//! Seeded bugs, which the simulator enables one at a time to test its checkers.
 //!
-//! Not here: the bugs themselves; each sits at the line it breaks, behind `active("its-name")`.
-//! Without the feature `mutants` the question is constantly answered with no.
+//! Each is written at the line it breaks, behind `active("its-name")`, which is always false
+//! without the `mutants` feature.
 
 /// The seeded bugs of the partition core, of what other nodes are told and believed, and of queued writes.
 pub const ALL: &[&str] = &[

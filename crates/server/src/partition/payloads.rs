@@ -8,14 +8,14 @@ use engine::limits::{PAYLOAD_BYTES_MIN, PAYLOAD_PART_BYTES_MAX};
 use engine::partition::command::{Command, StorePayload};
 use engine::payload::{self, PayloadHash, Reference};
 
-/// Which texts are held apart, and how they travel; `sim` has tiny ones.
+/// Thresholds for out-of-line payloads. The simulator uses tiny ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Apart {
-    /// Texts of more bytes are held apart.
+    /// Larger payloads are stored out of line.
     pub above_bytes: usize,
     /// Bytes of one part.
     pub part_bytes: usize,
-    /// How long a part is kept although nothing names it yet.
+    /// How long an unreferenced part is retained.
     pub keep: Duration,
 }
 
@@ -33,7 +33,7 @@ impl Default for Apart {
     }
 }
 
-/// A large text on its way.
+/// A large payload awaiting upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
     reference: Reference,
@@ -53,7 +53,7 @@ impl Payload {
         self.content.len()
     }
 
-    /// What brings it, in order.
+    /// The commands that upload it, in order.
     pub fn parts(&self, apart: Apart) -> impl Iterator<Item = StorePayload> + '_ {
         let size = apart.part_bytes.max(1);
         (0..self.content.len()).step_by(size).map(move |from| {
@@ -63,7 +63,7 @@ impl Payload {
     }
 }
 
-/// A part of the text that `reference` names, as its partition is to be given it.
+/// Builds the command that stores one part of the referenced payload.
 pub(crate) fn part_of(reference: Reference, offset: usize, part: Bytes, apart: Apart) -> StorePayload {
     StorePayload {
         hash: Bytes::copy_from_slice(&reference.hash.0),
@@ -74,7 +74,7 @@ pub(crate) fn part_of(reference: Reference, offset: usize, part: Bytes, apart: A
     }
 }
 
-/// Takes the large texts out of a command, each content once.
+/// Takes the large payloads out of a command, each content once.
 pub fn take_out(command: &mut Command, apart: Apart) -> Vec<Payload> {
     let mut taken: Vec<Payload> = Vec::new();
     let mut known = BTreeSet::new();

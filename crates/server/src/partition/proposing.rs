@@ -21,21 +21,21 @@ use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unava
 use super::mutants;
 use crate::dispatch::{Ended, Work};
 
-/// The edition from which on outcomes of activities may share an entry.
+/// The first edition in which outcomes of activities may share an entry.
 const JOINED_SINCE: u32 = 2;
-/// The edition from which on a purge may have a filter.
+/// The first edition in which a purge may have a filter.
 pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
-/// The edition from which on a signal keeps its trace context.
+/// The first edition in which a signal keeps its trace context.
 const SIGNAL_TRACE_SINCE: u32 = 4;
-/// The edition from which on a lock request stays behind what its orchestration has sent before.
+/// The first edition in which a lock request stays behind what its orchestration has sent before.
 const LOCK_WAY_SINCE: u32 = 4;
 /// Outcomes of activities in one entry.
 const JOINED_MAX: usize = 256;
 /// Bytes of a result that shares its entry with others.
 const JOINED_BYTES_MAX: usize = 4 << 10;
 
-/// Whether a request may share its entry with others of its kind. Failures, and texts that may be held
-/// apart, are judged one by one.
+/// Whether a request may share its entry with others of its kind. Failures, and texts that may be
+/// stored out of line, are judged one by one.
 pub(super) fn joins(request: &Request) -> bool {
     let Request::Partition(Command::CompleteActivity(outcome)) = request else { return false };
     let is_apart = |text: &String| is_held_apart(text, JOINED_BYTES_MAX);
@@ -68,8 +68,9 @@ impl Partition {
                 if self.joined.len() < JOINED_MAX { Ok(()) } else { self.propose_joined(now, outputs) }
             }
             (None, Request::Partition(Command::Purge(mut purge))) => {
-                // An older node would pass over the filter, and remove what this one keeps. Who asks
-                // for an age has heard that there is none, if this one has not yet.
+                // An older node would ignore the filter and purge too much. A requester that
+                // filters by age already knows that there is no such node, even if this replica
+                // does not.
                 let is_early = self.tuning.agreed.edition() < PURGE_FILTER_SINCE;
                 purge.only.take_if(|only| is_early && only.ended_for_seconds == 0);
                 self.propose(Request::Partition(Command::Purge(purge)), ticket, now, outputs)
@@ -89,7 +90,8 @@ impl Partition {
         }
         let (mut outcomes, tickets): (Vec<_>, Vec<_>) = self.joined.drain(..).unzip();
         if self.leader.is_none() {
-            // It has left its office meanwhile, and its group may not know: that would take them.
+            // Leadership was suspended meanwhile, but the Raft group might still accept the
+            // proposals.
             refuse(&tickets, &Unavailable::NotLeading, outputs);
             return Ok(());
         }
@@ -266,7 +268,7 @@ impl Partition {
                         Durability::Committed => leader.hold(index, AwaitingCommit::Perform(offer)),
                     }
                 }
-                // Ended for the board, as by an answer that counts.
+                // The matcher treats this like an accepted result.
                 Effect::WithdrawTurn { instance } => {
                     outputs.perform.push(Perform::TurnEnded(instance, Ended::Accepted));
                 }
@@ -337,8 +339,9 @@ impl Partition {
     }
 }
 
-/// An older node would keep a signal without its trace context, and have other rows. Messages stay as they are: one
-/// that has a context comes from a partition that has heard that there is no such node.
+/// An older node would keep a signal without its trace context, and have other rows. Messages stay
+/// as they are: one that has a context comes from a partition that knows that there is no such
+/// node.
 fn drop_signal_traces(request: &mut Request) {
     let drop_trace = |event: &mut HistoryEvent| {
         if let Some(EventKind::EntityOperationSignaled(signal)) = &mut event.kind {
@@ -364,14 +367,14 @@ fn choose_lock_way(request: &mut Request) {
     }
 }
 
-/// Nothing was changed, and those who wait hear why.
+/// Fails the waiting callers with `why`. Nothing was changed.
 pub(super) fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mut Outputs) {
     let told = tickets.iter().flatten().map(|ticket| (*ticket, Settled::Reply(Err(why.clone()))));
     outputs.settled.extend(told);
 }
 
-/// How a work item's answer fared: told before the answer's own effects are performed. `None`: its large
-/// texts are to be brought again, and then it comes once more.
+/// The outcome of a worker's result, reported before its effects. `None` if its payloads must be
+/// uploaded again, after which it is resubmitted.
 fn ended(work: Work, reply: &Reply) -> Option<Perform> {
     let ended = match reply {
         Reply::Refused(Refusal::PayloadMissing) => return None,

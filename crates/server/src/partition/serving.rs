@@ -8,7 +8,8 @@ use platform::Clock;
 
 use super::mutants;
 
-/// Whether a node may act for its partitions now. Clones are the same; one that nobody made says yes for ever.
+/// Whether a node may act for its partitions now. Clones are the same; one that nobody made says
+/// yes forever.
 #[derive(Debug, Clone, Default)]
 pub struct Serving(Option<Arc<Until>>);
 
@@ -19,7 +20,7 @@ struct Until {
 }
 
 impl Serving {
-    /// Not before somebody lets it.
+    /// Starts without a lease.
     pub fn not_yet(clock: Arc<dyn Clock>) -> Self {
         Self(Some(Arc::new(Until { micros: AtomicU64::new(0), clock })))
     }

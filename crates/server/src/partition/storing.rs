@@ -1,8 +1,8 @@
-//! When committed rows go to the tables, what follows once they are there, and tables that come from
-//! another replica, because entries cannot bring this one up to date.
+//! Schedules and completes checkpoints, and installs snapshots when the log cannot catch a replica
+//! up.
 //!
-//! Not here: writing (`node::store_writer`) and carrying. The log may drop only what the tables hold
-//! durably, and says when another replica's tables count (`replication`, "a state instead of entries").
+//! The log may be compacted only up to what the tables hold durably. `replication` decides when a
+//! snapshot takes effect, and `node::store_writer` does the writing.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ impl Partition {
         self.overlay.stored(upto);
         if self.overlay.is_empty() {
             self.dirty_since = None;
-            // Nothing has changed since the checkpoint was begun: whoever waits here waits quietly,
-            // and the tables have everything.
+            // Nothing has changed since the checkpoint began: the partition is idle and the tables
+            // are complete.
             self.rows = WorkingSet::new();
         }
         let archived =
@@ -56,7 +56,7 @@ impl Partition {
         }
         let due = self.dirty_since.get_or_insert(now).plus(self.tuning.checkpoint_age);
         let has_committed = self.overlay.has_committed() || !self.keeps_rows();
-        // Where there was no room, it is tried again after a while, however much there is.
+        // Where there was no space, it is tried again after a while, however much there is.
         let hurries = self.storing != Storing::Deferred && (is_too_much || is_wanted);
         let enough = (has_committed || is_wanted) && (hurries || now >= due);
         if self.storing == Storing::Busy || !enough {
@@ -158,7 +158,7 @@ impl Partition {
     }
 }
 
-/// What a partition is told of trouble that somebody met outside of its step.
+/// Reports a failure detected outside the core's step.
 impl From<&Halt> for Event {
     fn from(halt: &Halt) -> Self {
         let why = halt.to_string();

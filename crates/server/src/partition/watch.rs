@@ -19,17 +19,17 @@ struct Shared {
     away: Box<dyn Away>,
 }
 
-/// The other nodes. Called while somebody holds the lock of all who wait: implementations only post.
+/// Notifies other nodes. Called under the waiters' lock, so it must only enqueue.
 pub trait Away: Send + Sync + std::fmt::Debug {
-    /// Somebody waits here: tell the node that leads, if another does.
+    /// Registers a local waiter with the leader's node, if that is remote.
     fn watch(&self, instance: &InstanceId, until: Until);
     /// Nobody waits here any more.
     fn unwatch(&self, instance: &InstanceId);
-    /// Somebody waits on that node for what has happened here.
+    /// Notifies a remote waiter of a local change.
     fn changed(&self, node: NodeId, instance: &InstanceId, ended: bool);
 }
 
-/// What is waited for. Whoever waits for the end is not woken on the way there.
+/// The awaited condition. Waiters for completion are not woken by intermediate changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
     /// Any change of the status.
@@ -78,7 +78,7 @@ impl Watchers {
         self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers.
+    /// Registers a waiter for an instance.
     pub fn watch(&self, instance: &InstanceId, until: Until) -> Watch {
         let notify = Arc::new(Notify::new());
         let mut inside = self.lock();
@@ -107,7 +107,7 @@ impl Watchers {
         leave(&mut self.lock(), instance, |waiter| waiter.is_at(node));
     }
 
-    /// A node is not heard any more.
+    /// Handles a node becoming unreachable.
     pub fn lost(&self, node: NodeId) {
         self.lock().retain(|_, waiting| {
             waiting.retain(|waiter| !waiter.is_at(node));
@@ -115,7 +115,7 @@ impl Watchers {
         });
     }
 
-    /// What happens to these instances is not heard of here any more: other nodes ask elsewhere.
+    /// These instances are no longer led here, so remote waiters must register elsewhere.
     pub fn not_led(&self, which: impl Fn(&InstanceId) -> bool) {
         self.lock().retain(|instance, waiting| {
             if which(instance) {
@@ -178,7 +178,7 @@ fn here(waiting: &[Waiter]) -> impl Iterator<Item = (Until, &Notify)> {
     })
 }
 
-/// Takes somebody out; whether somebody here still waits.
+/// Removes a waiter. Returns whether a local one remains.
 fn leave(
     inside: &mut BTreeMap<InstanceId, Vec<Waiter>>,
     instance: &InstanceId,

@@ -26,7 +26,7 @@ impl Committed {
         self.highest.get(&partition).copied().unwrap_or(0)
     }
 
-    /// A question that was asked when `highest` was committed is answered from a log of `position`.
+    /// A query that was asked when `highest` was committed is answered from a log of `position`.
     pub fn on_read(&self, partition: PartitionId, highest: u64, position: u64) -> Result<(), Violation> {
         require(position >= highest, "ReadsAreFresh", || {
             format!("{partition:?} is read at {position}, {highest} was committed before the question")

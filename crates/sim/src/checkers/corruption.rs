@@ -17,12 +17,13 @@ use crate::cluster::process::{LOG, log_options};
 use crate::violation::{Violation, require};
 
 const COPIES: u64 = 6;
-/// So many bits flip at once, at most.
+/// Maximum bit flips per trial.
 pub(crate) const FLIPS_MAX: usize = 3;
-/// Flips of one copy are within so many bytes of each other: what an append says of the one before may be lost too.
+/// Maximum distance between flips, in bytes, so that an append and its durability marker can both
+/// be hit.
 const NEAR: u64 = 1_500;
 
-/// How many groups were salvaged. The log is idle, and nobody has it open.
+/// Returns how many groups were salvaged. The WAL must be closed.
 pub fn try_on(disk: &SimDisk, seed: u64) -> Result<u64, Violation> {
     let Some(whole) = open(&disk.fork(seed)) else { return Ok(0) };
     let (random, mut salvaged) = (SimEntropy::new(seed ^ 0x726f_7400), 0);
@@ -43,8 +44,9 @@ pub fn try_on(disk: &SimDisk, seed: u64) -> Result<u64, Violation> {
     Ok(salvaged)
 }
 
-/// `written` is what a log held after each append, and the first `durable` of them were; with how many it is found. Each
-/// of so many `flips` may have taken one from its end, which all groups must be told.
+/// Returns how many appends were recovered. `written` is the content after each append, and the
+/// first `durable` were synced. Each of `flips` may truncate one append, which must be reported to
+/// all groups.
 pub fn on_opened(
     found: &Recovered,
     written: &[Model],
@@ -71,12 +73,12 @@ pub fn on_opened(
     })
 }
 
-/// `None`: it is refused.
+/// Returns `None` if recovery refuses the WAL.
 fn open(disk: &SimDisk) -> Option<Recovered> {
     Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options()).ok().map(|(_, found)| found)
 }
 
-/// One to three bits of a segment, mostly of the newest; says which.
+/// Flips one to three bits of a segment, usually the newest, and describes them.
 pub(crate) fn flip(disk: &SimDisk, random: &SimEntropy) -> Option<String> {
     let mut segments = disk.list(Path::new(LOG)).ok()?;
     segments.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
@@ -86,7 +88,7 @@ pub(crate) fn flip(disk: &SimDisk, random: &SimEntropy) -> Option<String> {
     flip_before(disk, random, path, random.below(used + 1))
 }
 
-/// One to three bits shortly before byte `last` of a segment; says which.
+/// Flips one to three bits shortly before byte `last` of a segment, and describes them.
 pub(crate) fn flip_before(disk: &SimDisk, random: &SimEntropy, path: &Path, last: u64) -> Option<String> {
     let offsets: Vec<_> =
         (0..=random.below(FLIPS_MAX as u64)).map(|_| last.saturating_sub(random.below(NEAR))).collect();

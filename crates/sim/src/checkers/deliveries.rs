@@ -8,7 +8,7 @@ use engine::partition::feed::LifecycleEvent;
 
 use crate::violation::{Violation, require};
 
-/// See the file's header.
+/// The events that the webhook receiver has accepted or rejected.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     received: BTreeMap<(PartitionId, u64), LifecycleEvent>,
@@ -19,7 +19,7 @@ pub struct Deliveries {
 }
 
 impl Deliveries {
-    /// The receiver will not have these: they are kept, until somebody wants them sent again.
+    /// The receiver rejected these events, which become dead letters.
     pub fn on_refused(&mut self, partition: PartitionId, events: &[LifecycleEvent]) {
         self.refused.extend(events.iter().map(|event| (partition, event.number)));
     }

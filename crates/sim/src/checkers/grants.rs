@@ -14,7 +14,7 @@ use crate::violation::{Violation, require};
 #[derive(Debug, Default)]
 pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
-    /// Partitions that were placed anew for a silent node while a replica was on its way.
+    /// Partitions whose placement changed for an unresponsive node during a replica move.
     turned: BTreeSet<PartitionId>,
     /// And those that were placed without a damaged one.
     given_up: BTreeSet<PartitionId>,
@@ -45,7 +45,7 @@ impl Grants {
         })
     }
 
-    /// A silent node is replaced while a replica is on its way: it counts as lost, though it may come back.
+    /// An unresponsive node is replaced during a move. It counts as lost, though it may return.
     pub fn on_turned(&mut self, partition: PartitionId) {
         self.turned.insert(partition);
     }
@@ -66,8 +66,8 @@ impl Grants {
         self.given_up.insert(partition);
     }
 
-    /// Who takes part in a partition of a cluster, as its leader says. Where nodes are `lost`, a replica may have been
-    /// on its way there and come back to the one that it was to leave, where another is in its way.
+    /// Checks the membership that a leader reports. If nodes are `lost`, a move to one may have
+    /// reverted to its source node, where the old replica blocks it.
     pub fn on_members(
         &mut self,
         partition: PartitionId,

@@ -24,7 +24,7 @@ struct Past {
 /// One turn as it is given to a worker.
 #[derive(Debug)]
 pub struct Given<'a> {
-    /// Whose.
+    /// The instance's id.
     pub instance: &'a str,
     /// Which execution.
     pub execution: &'a str,

@@ -11,12 +11,12 @@ use replication::{Group, ReplicaId, Role};
 
 use crate::violation::{Violation, require};
 
-/// Who has dozed, and in which term.
+/// The replicas that have entered idle mode, by term.
 #[derive(Debug, Default)]
 pub struct IdleGroups(BTreeSet<(PartitionId, u64, ReplicaId)>);
 
 impl IdleGroups {
-    /// Something has happened to a replica.
+    /// Checks a replica after a step.
     pub fn on_step(&mut self, partition: PartitionId, group: &Group) -> Result<(), Violation> {
         let term = group.term();
         if !group.dozes() {

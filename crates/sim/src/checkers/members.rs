@@ -56,7 +56,7 @@ impl Members {
         })
     }
 
-    /// A replica has given up all that it had.
+    /// A replica has wiped its data.
     pub fn on_blank(&mut self, partition: PartitionId, replica: u64) {
         self.settled.remove(&(partition, replica));
     }
@@ -85,7 +85,7 @@ impl Members {
         witness: &Group,
         voter: &Group,
     ) -> Result<(), Violation> {
-        // Among five, the others can remove it before the witness hears of that.
+        // Among five, the others can remove it before the witness learns of that.
         let newest = self.seen.range((partition, 0)..=(partition, u64::MAX)).next_back();
         let has_left = newest.is_some_and(|(_, members)| !members.contains(voter.replica()));
         let (gone, last) = (witness.first_index().saturating_sub(1), voter.last().index);

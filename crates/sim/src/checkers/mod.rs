@@ -110,7 +110,7 @@ pub struct Checkers {
     pub deliveries: deliveries::Deliveries,
     /// Who takes part in groups.
     pub members: members::Members,
-    /// Who has dozed.
+    /// The replicas that have entered idle mode.
     pub dozing: idle::IdleGroups,
     /// State at each position.
     pub digests: digests::Digests,

@@ -1,8 +1,10 @@
-//! ReadsNeverGoBack: who has seen an orchestration at one point never sees it earlier. How they end: OneTerminalState, for ever the same; NothingAcknowledgedLost: what a
-//! client was told has happened is there and comes to what its program says; EverythingEnds once
-//! the faults are over.
+//! Checks what clients observe. An unacknowledged request may or may not take effect.
 //!
-//! Not here: asking (`workloads`). What was not confirmed may have happened or not.
+//! - ReadsNeverGoBack: a client's reads of an orchestration are monotonic.
+//! - OneTerminalState: a terminal state never changes.
+//! - NothingAcknowledgedLost: acknowledged requests persist and yield the program's expected
+//!   result.
+//! - EverythingEnds: all orchestrations finish once the faults stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +14,13 @@ use engine::time::Timestamp;
 
 use crate::violation::{Violation, require};
 
-/// What somebody has asked to be done to an instance, answered or not.
+/// An operation requested on an instance, acknowledged or not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Asked {
     Termination,
     Purge,
     Restart,
-    /// It may fail, until it is mended.
+    /// It may fail, until it is fixed.
     Frail,
 }
 
@@ -31,7 +33,7 @@ struct Known {
     ended: Option<(StatusName, Option<String>)>,
 }
 
-/// See the file's header.
+/// What clients have requested and observed of each instance.
 #[derive(Debug, Default)]
 pub struct Outcomes {
     instances: BTreeMap<String, Known>,
@@ -55,7 +57,7 @@ impl Outcomes {
         self.instances.get(instance).is_some_and(|known| known.started)
     }
 
-    /// How it ended, as somebody has seen.
+    /// The terminal status that a client observed.
     pub fn ended(&self, instance: &str) -> Option<StatusName> {
         self.instances.get(instance)?.ended.as_ref().map(|(status, _)| *status)
     }
@@ -75,12 +77,12 @@ impl Outcomes {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Restart);
     }
 
-    /// Its program fails until it is mended.
+    /// Its program fails until it is fixed.
     pub fn on_frail(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Frail);
     }
 
-    /// It is mended and was rewound: from here on it must not fail.
+    /// It is fixed and was rewound: from here on it must not fail.
     pub fn on_mended(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.remove(&Asked::Frail);
     }
@@ -122,7 +124,7 @@ impl Outcomes {
                 let may = known.asked.contains(&Asked::Termination);
                 require(may, "NothingAcknowledgedLost", || format!("{instance} was terminated by nobody"))?;
             }
-            // No end: somebody will rewind it.
+            // Not final: it will be rewound.
             StatusName::Failed if known.asked.contains(&Asked::Frail) => return Ok(true),
             StatusName::Failed => {
                 let detail = format!("{instance} failed: {:?}", view.failure);

@@ -23,7 +23,7 @@ impl Owners {
         require(last <= *epoch, "OneSite", || {
             format!("{partition:?} falls from lease {last} to {epoch} in term {term}")
         })?;
-        // Before anybody has heard of a lease it is nobody's.
+        // The partition has no owner before its first lease.
         if owner.site.is_empty() {
             return Ok(());
         }

@@ -1,12 +1,12 @@
-//! OneChangeAhead: after each of its records, a replica's log has at most one change of members beyond what it calls
-//! committed. Were it to start with that, its quorums would share a half with everybody's.
+//! OneChangeAhead: after each record, a replica's log has at most one membership change beyond its
+//! commit index, so after a restart its quorums would still overlap all others.
 //!
-//! WitnessKeepsItsLimit: a witness holds no more commands than it may, but for the message that reached the limit.
+//! WitnessKeepsItsLimit: a witness exceeds its command limit by at most one message.
 //!
-//! LogReachesCarriedRows: a leader keeps the entries after rows that have left for a member, until that has got as far
-//! or the log is longer than it may be for this.
+//! LogReachesCarriedRows: a leader retains the entries after a sent snapshot until the recipient
+//! reaches it or the log exceeds its retention limit.
 //!
-//! Not here: what is durable when (`members`). Records are looked at as replicas give them out.
+//! Records are checked as replicas emit them; `members` checks durability.
 
 use std::collections::BTreeMap;
 

@@ -22,7 +22,7 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// A process hears who the seeds are.
+    /// A process learns the set of seed nodes.
     pub fn on_known(&mut self, life: ProcessId, seeds: &BTreeSet<NodeId>, now: Micros) {
         let known = self.seeds.entry(life).or_default();
         if known.last().is_some_and(|(last, _)| last == seeds) {

@@ -1,7 +1,7 @@
-//! Effects of the cores: work is offered and handed out, partitions write to each other.
+//! Executes core effects: work dispatch and messages between partitions.
 //!
-//! Not here: running orchestrations (`workers`). This plays the server's dispatch in its simplest
-//! form: one hand-out of a piece of work at a time, and again when nothing was heard for long.
+//! This is a minimal model of the server's dispatcher: one delivery per work item at a time,
+//! repeated after a timeout.
 
 use engine::id::PartitionId;
 use engine::partition::command::{AcknowledgeMessages, Command};
@@ -13,7 +13,7 @@ use super::process::CATALOG;
 use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// How long a worker may be silent.
+/// The timeout for a worker's result.
 const PATIENCE: u64 = 400 * MS;
 
 impl World {
@@ -56,7 +56,8 @@ impl World {
                 if let Some(resident) = self.resident(life, partition) {
                     resident.out.clear();
                     resident.courier = None;
-                    // What it has asked is still answered and checked, but not to the courier of the next office.
+                    // Pending replies are still checked, but must not reach the next leadership's
+                    // webhook sender.
                     let its = resident.askers.values_mut().filter(|it| matches!(it.asker, Asker::Courier));
                     its.for_each(|asked| asked.asker = Asker::Peer);
                     resident.ticker = None;
@@ -85,7 +86,7 @@ impl World {
         Ok(())
     }
 
-    /// Something leaves a partition that can be seen outside.
+    /// Checks the node lease when a partition has an externally visible effect.
     pub(super) fn serves(
         &mut self,
         life: ProcessId,

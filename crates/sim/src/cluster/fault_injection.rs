@@ -87,7 +87,7 @@ impl World {
         Ok(())
     }
 
-    /// At once, or every second time when it has next decided on an answer and not sent it yet.
+    /// Pauses immediately or, half of the time, between producing the next reply and sending it.
     fn pause_leader(&mut self, partition: PartitionId, ms: u64) {
         let Some(machine) = self.leader(partition).and_then(|node| self.nodes.get_mut(node)) else { return };
         self.marks.reach("leader stood still");
@@ -110,7 +110,7 @@ impl World {
         lives.into_iter().try_for_each(|life| self.tell_wanted(life, partition))
     }
 
-    /// After how long the heir is heard again.
+    /// Returns the delay until the transfer target is reachable again.
     pub(crate) fn hand_over_in_vain(
         &mut self,
         partition: PartitionId,
@@ -190,7 +190,8 @@ impl World {
         }
     }
 
-    /// All lose power; what one of them had made durable last is damaged where nothing vouches for it.
+    /// Cuts power to all nodes, and corrupts one node's last synced write, which has no durability
+    /// marker.
     fn rot_tail(&mut self, node: usize, lacks: usize, ms: u64) {
         if self.healed || self.rotted.is_some() {
             return;
@@ -214,12 +215,12 @@ impl World {
         }
     }
 
-    /// A process is gone, and comes back after a while.
+    /// Kills a process and schedules its restart.
     pub(crate) fn kill(&mut self, node: usize, how: Restart) {
         self.kill_for(node, how, 0);
     }
 
-    /// A process is gone, and comes back some time after `late`.
+    /// Kills a process and schedules its restart for some time after `late`.
     pub(crate) fn kill_for(&mut self, node: usize, how: Restart, late: u64) {
         if self.is_lying(node) {
             return self.take_away(node);
@@ -239,7 +240,7 @@ impl World {
         self.notice(node, None);
     }
 
-    /// A process is killed; its disk, to work on until it comes back.
+    /// Kills a process and returns its disk, for changes before the restart.
     pub(crate) fn stop_for_its_disk(&mut self, node: usize) -> platform::fault::SimDisk {
         self.kill(node, Restart::ProcessKilled);
         let machine = &mut self.nodes[node];
@@ -266,7 +267,7 @@ impl World {
         Some(flipped)
     }
 
-    /// Whether a node's log is idle and has said how far it is durable.
+    /// Whether a node's WAL is idle and has written a durability marker.
     pub fn has_vouched(&self, node: usize) -> bool {
         let process = self.nodes.get(node).and_then(|machine| machine.process.as_ref());
         process.is_some_and(|process| process.vouched)
@@ -276,7 +277,7 @@ impl World {
     pub fn committed_on(&self, node: usize) -> Vec<engine::id::LogId> {
         let process = self.nodes.get(node).and_then(|machine| machine.process.as_ref());
         process.map_or_else(Vec::new, |process| {
-            // One that has left is not told again what it had heard, and had no need to keep.
+            // A removed member is not resent the commit index, which it did not have to persist.
             let takes_part = |partition: &PartitionId, replica| {
                 self.wanted.get(partition).is_some_and(|all| all.contains(&replica))
             };
@@ -288,7 +289,7 @@ impl World {
         })
     }
 
-    /// Every orchestration is to be looked at once more.
+    /// Makes clients check every orchestration again.
     pub fn look_again(&mut self, purging: bool) {
         self.clients.look_again(purging);
         for client in 0..self.clients.len() {

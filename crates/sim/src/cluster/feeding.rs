@@ -1,7 +1,6 @@
-//! Feeding the cores, and what becomes of what they say.
+//! Delivers events to the cores and routes their outputs.
 //!
-//! Not here: the disks (`disks`), the effects (`effects`). Events of one partition are gathered
-//! for a moment before it settles, as a busy server's thread does.
+//! As on a busy server, a partition's events are batched briefly before it settles.
 
 use std::time::Duration;
 
@@ -64,7 +63,7 @@ impl World {
             if setup.sites > 0 {
                 continue;
             }
-            // Some hear of the owner only when they are asked to raise the lease.
+            // Some learn of the owner only when they are asked to raise the lease.
             if self.random.chance(700) {
                 self.feed(life, partition, Event::OwnedBy(self.lease.clone()))?;
             }
@@ -130,8 +129,8 @@ impl World {
         })
     }
 
-    /// One clock that is an hour off stamps nothing, unless nobody could tell: too few seeds were heard, or others'
-    /// clocks are wrong as well.
+    /// One clock that is an hour off stamps nothing, unless that is undetectable: too few seed
+    /// nodes responded, or others' clocks are wrong as well.
     fn look_at_stamp(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let now = Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(self.now));
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
@@ -159,7 +158,7 @@ impl World {
         }
     }
 
-    /// Whoever reads a replica that does not lead is told how old its rows are.
+    /// Checks the age that a follower reports for stale reads.
     fn look_at_age(
         &mut self,
         life: ProcessId,
@@ -286,7 +285,7 @@ impl World {
             }
             require(may_halt, "NothingHalts", || format!("{partition:?} on node {}: {why}", life.node))?;
             self.marks.reach("sync failed and the node stopped");
-            // Somebody sees the alarm and starts it anew.
+            // An operator restarts it after the alert.
             self.kill(life.node, Restart::PowerCut);
             return Ok(());
         }
@@ -415,7 +414,7 @@ impl World {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let rows = match resident.core.whole() {
             Ok(rows) => rows,
-            // It is about to hear that its disk has failed, and to stop.
+            // It is about to detect its disk failure and stop.
             Err(_) if self.nodes.get(life.node).is_some_and(Node::is_failing) => return Ok(()),
             Err(halt) => {
                 let detail = format!("{partition:?} on node {}: {halt}", life.node);

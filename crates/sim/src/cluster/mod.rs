@@ -1,14 +1,11 @@
-//! The world: nodes with real logs, tables, groups and partition cores, a network, clients, workers
-//! and faults, one happening after the other.
+//! The simulated world: nodes with production logs, tables, Raft groups and cores, plus a network,
+//! clients, workers and faults. Events run one at a time.
 //!
-//! - [`queue`]: what will happen; [`network`]: links; [`node`], [`process`]: machines
-//! - `feeding`: cores and what they say; `disks`: log and store threads; `effects`: effects
-//! - `fault_injection`: faults happen; `requests`: requests and answers; [`payloads`]: large texts
-//! - `leases`: the hub gets another owner; `snapshots`: rows for replicas that are behind; `node_loss`: disks
-//!   that are lost, or lie
-//!
-//! Not here: which faults and which orchestrations (`faults`, `workloads`), what must hold
-//! (`checkers`).
+//! - [`queue`]: future events; [`network`]: links; [`node`], [`process`]: machines
+//! - `feeding`: core inputs and outputs; `disks`: WAL and checkpoint threads; `effects`: dispatch
+//! - `fault_injection`: faults; `requests`: requests and replies; [`payloads`]: large payloads
+//! - `leases`: ownership changes; `snapshots`: snapshot transfer; `node_loss`: lost disks and lost
+//!   writes
 
 mod disks;
 mod effects;
@@ -55,13 +52,13 @@ const SLOWLY: u64 = 10;
 /// A wall clock that shows another time than it is.
 #[derive(Debug)]
 pub struct WrongClock {
-    /// Whose.
+    /// The node's index.
     pub node: usize,
     /// Entries have its time, because nobody could tell.
     pub has_stamped: bool,
 }
 
-/// See the file's header.
+/// All state of a simulation run.
 #[derive(Debug)]
 pub struct World {
     /// What all processes share.
@@ -92,25 +89,26 @@ pub struct World {
     pub rotted: Option<usize>,
     /// Since when it is the next vote that rots.
     pub vote_rots: Option<Micros>,
-    /// Machines that are gone for good.
+    /// Machines that are gone permanently.
     pub lost: BTreeSet<usize>,
     /// The machine whose disk has lied.
     pub liar: Option<usize>,
-    /// The machines whose disk a fault has harmed: they may find damage.
+    /// Machines with injected disk faults, which may detect corruption.
     pub harmed: BTreeSet<usize>,
     /// The machine whose log fails with its next sync.
     pub log_fails: Option<usize>,
     /// The process that has gone on after that, and says so to the others.
     pub failed: Option<ProcessId>,
-    /// What whoever runs the cluster was told last.
+    /// The operator's last reply.
     pub operator: Option<Settled>,
     /// Responses that the tasks of a backup run have not collected yet, by call.
     pub responses: BTreeMap<u64, Settled>,
-    /// The last hand-over that he has asked for.
+    /// The operator's last handover request.
     pub hand_over: Option<engine::catalog::Command>,
-    /// Since when he waits to keep the hub off the node that one of its replicas is next sent to.
+    /// Since when the operator has been waiting to exclude the target node of the next replica
+    /// move.
     pub bars_next: Option<Micros>,
-    /// Nobody hears what the catalog's replicas say, until then.
+    /// The catalog's Raft messages are dropped until this time.
     pub catalog_mute_until: Micros,
     /// A history that is to be over.
     pub ending: Option<Ending>,
@@ -177,7 +175,7 @@ impl World {
         world
     }
 
-    /// Clients begin, one `pace` after the other, and faults are on their way.
+    /// Starts the clients, `pace` apart, and schedules the faults.
     pub fn begin(&mut self, pace: Micros) {
         for client in 0..self.clients.len() {
             self.queue.push(self.now + pace * (1 + client as u64), SimEvent::Client(client));

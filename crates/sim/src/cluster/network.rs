@@ -91,12 +91,12 @@ impl Network {
         self.cut.contains(&(one, other)) || self.cut.contains(&(other, one))
     }
 
-    /// Mends all links.
+    /// Reconnects all links.
     pub fn mend(&mut self) {
         self.cut.clear();
     }
 
-    /// Mends all links and makes them faultless.
+    /// Reconnects all links and disables their faults.
     pub fn heal(&mut self) {
         self.mend();
         (self.lost, self.doubled, self.late) = (0, 0, 0);

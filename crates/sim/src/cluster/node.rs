@@ -17,7 +17,7 @@ use super::queue::{Micros, ProcessId};
 /// Where every world begins, in seconds since 1970.
 pub const EPOCH_SECONDS: i64 = 1_700_000_000;
 
-/// See the file's header.
+/// A simulated machine, which outlives its processes.
 #[derive(Debug)]
 pub struct Node {
     /// What survives.
@@ -42,14 +42,15 @@ pub struct Node {
     pub pause_due: Option<Micros>,
     /// It is down and will be started.
     pub restarting: bool,
-    /// What was durable last has rotted, there, and it has not started since: it may refuse to.
+    /// Where its last synced write was corrupted, if it has not started since. It may refuse to
+    /// start.
     pub rotted: Option<String>,
     /// Syncs that had failed when the process began.
     failed_before: u64,
 }
 
 impl Node {
-    /// By its clock, or by the seeds' where its process has heard them contradict it.
+    /// Its own clock's time, or the seed nodes' if they contradict it.
     pub fn time_of_day(&self) -> Timestamp {
         let agreed = self.process.as_ref().map(|process| process.agreed.wall(&*self.clock));
         Timestamp::ZERO.plus(agreed.unwrap_or_else(|| self.clock.wall()))
@@ -114,7 +115,7 @@ impl Node {
         self.disk.counters().syncs_failed > self.failed_before
     }
 
-    /// Whether its disk has failed, and the process may not have heard of it yet.
+    /// Whether its disk has failed, possibly still undetected.
     pub fn is_failing(&self) -> bool {
         self.may_halt() || self.disk.is_halted()
     }

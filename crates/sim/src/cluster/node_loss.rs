@@ -12,8 +12,8 @@ use super::queue::SimEvent;
 use crate::violation::Violation;
 
 impl World {
-    /// The same as [`Self::can_spare_at_rest`] while work goes on. On some seeds witnesses are full within moments,
-    /// after which they wait for whoever lacks something (`FAULTS.md`).
+    /// Like [`Self::can_spare_at_rest`], under load. On some seeds witnesses fill up quickly and
+    /// then wait for the lagging voter (`docs/reference/fault-matrix.md`).
     pub(crate) fn can_spare(&self, node: usize) -> bool {
         let fills = self.setup.witness && self.setup.limits().behind_bytes_max < u64::MAX;
         !fills && self.can_spare_at_rest(node)
@@ -40,13 +40,14 @@ impl World {
         members.voters.len() > 2 * (lost + 1) && !resident.core.group().is_doubtful()
     }
 
-    /// Whether other nodes have room for the replicas of these, the catalog's too, and of those that are lost already.
+    /// Whether other nodes have capacity for the replicas of these, the catalog's too, and of those
+    /// that are lost already.
     pub(crate) fn can_replace(&self, nodes: &[usize]) -> bool {
         let gone: Vec<_> = self.lost.iter().chain(nodes).copied().collect();
         self.setup.room_without(&gone) >= self.setup.voters.max(3)
     }
 
-    /// A machine is gone for good, with its disk.
+    /// Permanently loses a machine and its disk.
     pub(crate) fn lose(&mut self, node: usize) {
         if self.can_spare(node) && self.can_replace(&[node]) {
             self.marks.reach("node lost with its disk");
@@ -54,7 +55,7 @@ impl World {
         }
     }
 
-    /// A machine loses power, and nobody starts it.
+    /// Powers a machine off without scheduling a restart.
     pub(crate) fn take_away(&mut self, node: usize) {
         let Some(machine) = self.nodes.get_mut(node).filter(|machine| !machine.restarting) else { return };
         machine.restarting = true;
@@ -64,7 +65,8 @@ impl World {
         self.notice(node, None);
     }
 
-    /// Whether a machine's disk lies from now on. It counts as lost already: nobody else may lose anything.
+    /// Makes a disk ignore syncs, and returns whether it did. The node counts as lost, so no other
+    /// may lose data.
     pub(crate) fn begin_lying(&mut self, node: usize) -> bool {
         let Some(machine) =
             self.nodes.get(node).filter(|_| self.can_spare(node) && self.can_replace(&[node]))
@@ -77,13 +79,13 @@ impl World {
         true
     }
 
-    /// Whether a machine's disk lies, or has and it is not back yet.
+    /// Whether a machine's disk ignores syncs, or did and the machine has not restarted.
     pub(super) fn is_lying(&self, node: usize) -> bool {
         self.liar == Some(node) && self.lost.contains(&node)
     }
 
-    /// A machine whose disk has lied is started again, when the others have all that was committed. Before that its
-    /// vote could elect a replica that lacks what it has lost (`FAULTS.md`).
+    /// Restarts a machine that lost synced writes, once the others have all committed entries.
+    /// Earlier, its vote could elect a replica that lacks them (`docs/reference/fault-matrix.md`).
     pub(crate) fn bring_liar_back(&mut self) -> Result<(), Violation> {
         let Some(node) = self.liar else { return Ok(()) };
         self.take_away(node);
@@ -101,7 +103,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether somebody leads a partition, and its voters have its log up to here, but for one whose disk has lied.
+    /// Whether a partition has a leader and its voters have reached `index`, except one that lost
+    /// synced writes.
     fn voters_have(&self, partition: PartitionId, index: u64) -> bool {
         let process = self.leader(partition).and_then(|node| self.nodes.get(node)?.process.as_ref());
         let Some(leader) = process.and_then(|it| it.residents.get(&partition)) else { return false };
@@ -111,7 +114,7 @@ impl World {
         honest.all(|voter| group.behind(*voter).is_some_and(|behind| group.last().index >= index + behind))
     }
 
-    /// Whether a node that finds damage may: its disk has lied. It is lost for good then.
+    /// Whether lost synced writes explain a node's corruption. If so, the node is permanently lost.
     pub(crate) fn is_given_up(&mut self, node: usize) -> bool {
         let has_lied = self.liar == Some(node);
         if has_lied {

@@ -29,7 +29,7 @@ pub fn apart(seed: u64) -> Apart {
 }
 
 impl World {
-    /// Sends a command from outside to a node, its large texts first.
+    /// Sends a command from outside to a node, its large payloads first.
     pub(crate) fn bring(
         &mut self,
         mut at: Micros,
@@ -53,8 +53,8 @@ impl World {
         self.queue.push(at, SimEvent::Ask { to, partition, request: request(command), asker });
     }
 
-    /// How many large texts the leaders have that nothing names, unless some partition has no leader. What is there
-    /// and named must be whole.
+    /// How many large payloads the leaders have that nothing names, unless some partition has no
+    /// leader. What is there and named must be whole.
     pub fn idle_payloads(&mut self) -> Result<Option<u64>, Violation> {
         let mut idle = 0;
         for partition in (0..self.setup.partitions).map(PartitionId) {

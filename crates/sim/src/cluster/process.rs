@@ -1,7 +1,4 @@
-//! One process: the node log, and its replicas with all that a server keeps around their cores.
-//!
-//! Not here: when things happen (`cluster`), and performing effects (`effects`). This is the
-//! part of a server's threads, played without threads.
+//! A simulated server process, without threads: the WAL, and the replicas with their runtime state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -129,10 +126,10 @@ impl Setup {
     }
 }
 
-/// Records of one partition on their way to the log.
+/// One partition's records, queued for the WAL.
 #[derive(Debug)]
 pub struct Job {
-    /// Whose.
+    /// The partition that produced the records.
     pub partition: PartitionId,
     /// Which replica of it.
     pub replica: u64,
@@ -146,12 +143,12 @@ pub struct Job {
     pub proof: SyncLevel,
 }
 
-/// Somebody who waits.
+/// A pending request.
 #[derive(Debug, Clone, Copy)]
 pub struct Asked {
-    /// Who.
+    /// The recipient of the reply.
     pub asker: Asker,
-    /// The end of the log when the core heard it.
+    /// The end of the log when the core received it.
     pub position: u64,
     /// The last entry in the core's rows then: changes of members are in the log only.
     pub applied: u64,
@@ -174,7 +171,7 @@ pub struct HostedReplica {
     pub core: Partition,
     /// What it has said since the last settling.
     pub outputs: Outputs,
-    /// A settling is on its way.
+    /// A settle event is scheduled.
     pub settling: bool,
     /// Records that nobody waits for, and the newest output among them.
     riding: Vec<Record>,
@@ -188,7 +185,7 @@ pub struct HostedReplica {
     next_ticket: u64,
     /// The term in which it was last seen to lead.
     pub led: Option<u64>,
-    /// The term in which it was last seen to doubt what it had acknowledged.
+    /// The last term in which its log tail was seen to be unverified.
     pub doubt: Option<u64>,
     /// The entry at which its rows were last compared with those of others.
     pub compared: Option<LogId>,
@@ -269,7 +266,7 @@ impl HostedReplica {
         self.harm == Some(ReplicaFault::Damaged) && replication::is_hand_over(message)
     }
 
-    /// A ticket for whoever asks.
+    /// A ticket for the caller.
     pub fn ticket(&mut self, asker: Asker) -> Ticket {
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
@@ -277,7 +274,7 @@ impl HostedReplica {
         ticket
     }
 
-    /// The core has heard the request: its answer may depend on the log up to here.
+    /// The core has received the request: its answer may depend on the log up to here.
     pub fn heard(&mut self, ticket: Ticket, committed: u64) {
         let (last, applied) = (self.core.group().last().index, self.core.applied().index);
         let epoch = self.core.leads();
@@ -325,11 +322,11 @@ pub enum LogWriter {
     Idle,
     /// Writing, or about to.
     Busy,
-    /// Waiting for room on the disk.
+    /// Waiting for space on the disk.
     Full,
 }
 
-/// See the file's header.
+/// A node's volatile state, lost in a crash.
 #[derive(Debug)]
 pub struct Process {
     /// Which one.
@@ -340,7 +337,7 @@ pub struct Process {
     pub writer: LogWriter,
     /// What waits for the log thread.
     pub jobs: Vec<Job>,
-    /// Partitions that have heard that the disk is full.
+    /// Partitions notified of the full disk.
     pub refused: BTreeSet<PartitionId>,
     /// How many of those that wait are written and synced already, and only not vouched for.
     pub written: usize,
@@ -365,14 +362,14 @@ pub struct Process {
     clock: StampClock,
     /// What time it is by most of the seeds.
     pub agreed: AgreedTime,
-    /// What all nodes know, as far as it has heard.
+    /// The cluster version known to this process.
     pub edition: Agreed,
 }
 
 /// Why a process could not start.
 #[derive(Debug)]
 pub enum StartError {
-    /// The disk has no room; it is tried again.
+    /// The disk has no space; it is tried again.
     Full,
     /// What the disk holds of a replica is damaged.
     Damaged(String),
@@ -571,7 +568,7 @@ pub(crate) fn place_of(key: GroupKey) -> PartitionId {
 fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config {
     let mut config = Config::new(key, voters);
     config.seed = setup.seed ^ key.partition;
-    // Soon, so that groups doze among all the faults.
+    // Short, so that groups enter idle mode between faults.
     config.doze_ticks = 4;
     config.limits = setup.limits();
     config

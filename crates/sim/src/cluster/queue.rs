@@ -1,7 +1,6 @@
-//! What will happen, and when: one queue for the whole world.
+//! The global event queue.
 //!
-//! Not here: doing it. Two things due at one moment happen in the order in which they were put in,
-//! so nothing depends on anything but the seed.
+//! Simultaneous events run in insertion order, so a run depends only on its seed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,26 +31,26 @@ pub struct ProcessId {
     pub number: u64,
 }
 
-/// Who hears what becomes of a request.
+/// The recipient of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     /// A client, by the number of its call.
     Client(u64),
-    /// Somebody on an errand, by the number of the call.
+    /// An auxiliary workload, by call number.
     AuxiliaryOp(u64),
     /// A worker, by the number of its work item.
     Worker(u64),
-    /// The courier of the partition itself.
+    /// The webhook sender of the partition itself.
     Courier,
     /// The ticker of the partition itself.
     Ticker,
-    /// Another partition; it hears through its messages.
+    /// Another partition, which gets its reply as a message.
     Peer,
     /// A node, by its process and the number of its call.
     Node(ProcessId, u64),
-    /// Whoever runs the cluster.
+    /// The operator.
     Operator,
-    /// Somebody who only wants to see whether there is an answer.
+    /// A probe that only checks whether there is a reply.
     Onlooker,
     /// A task of a backup run, by the number of its call.
     Task(u64),
@@ -64,7 +63,7 @@ pub struct HandOut {
     pub life: ProcessId,
     /// The partition.
     pub partition: PartitionId,
-    /// What.
+    /// The work item to dispatch.
     pub work: Work,
     /// The how manieth attempt.
     pub generation: u32,
@@ -79,7 +78,7 @@ pub enum SimEvent {
     Tick(ProcessId),
     /// A batch of events ends.
     Settle(ProcessId, PartitionId),
-    /// A core hears something.
+    /// Delivers an event to a core.
     Feed(ProcessId, PartitionId, Box<Event>),
     /// The log thread writes what has gathered.
     LogWrite(ProcessId),
@@ -97,7 +96,7 @@ pub enum SimEvent {
         to: (usize, u64),
         /// Of which partition.
         partition: PartitionId,
-        /// What.
+        /// The snapshot being delivered.
         carried: Arc<Carried>,
     },
     /// A message between replicas arrives.
@@ -108,7 +107,7 @@ pub enum SimEvent {
         partition: PartitionId,
         /// From which node and replica.
         from: (usize, u64),
-        /// What.
+        /// The encoded message.
         bytes: Bytes,
     },
     /// A request arrives.
@@ -117,29 +116,29 @@ pub enum SimEvent {
         to: usize,
         /// For which partition.
         partition: PartitionId,
-        /// What.
+        /// The command to propose.
         request: Box<Request>,
         /// Who asks.
         asker: Asker,
     },
-    /// A question arrives.
+    /// A query arrives.
     Question {
         /// At which node.
         to: usize,
         /// For which partition.
         partition: PartitionId,
-        /// What.
+        /// The query to evaluate.
         question: Box<Query>,
         /// How far the partition was committed when it was asked.
         committed: u64,
         /// Who asks.
         asker: Asker,
     },
-    /// The courier of a leader does its next thing, if it is still the one that began then.
+    /// Steps the webhook sender that started at this time, if it still exists.
     Courier(ProcessId, PartitionId, Micros),
     /// A new leader is told who should take part, where no catalog does that.
     TellWanted(ProcessId, PartitionId),
-    /// A courier hears what became of its post.
+    /// Delivers a webhook response.
     Posted(Posted),
     /// The ticker of a leader looks what is due.
     Ticker(ProcessId, PartitionId),
@@ -168,7 +167,7 @@ pub enum SimEvent {
         seed: usize,
         /// See [`Self::LeaseAsked`].
         asked: Duration,
-        /// What.
+        /// The seed node's grant.
         grant: Grant,
         /// What the seed's wall clock showed.
         wall: Duration,
@@ -177,13 +176,13 @@ pub enum SimEvent {
     Told(ProcessId, u64, Box<Settled>),
     /// A worker takes a work item.
     HandOut(HandOut),
-    /// Nothing was heard of a work item for a while.
+    /// A work item has timed out.
     Overdue(HandOut),
     /// A client does its next thing.
     Client(usize),
     /// More work comes, which nobody waits for.
     Bustle,
-    /// The next round of errands.
+    /// The next round of auxiliary workloads.
     Errands,
     /// A client has waited long enough for an answer.
     Impatient {
@@ -233,7 +232,7 @@ impl SimEvent {
     }
 }
 
-/// See the file's header.
+/// Future events, ordered by time and then by insertion.
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: BTreeMap<(Micros, u64), SimEvent>,

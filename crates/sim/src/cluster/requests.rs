@@ -1,7 +1,5 @@
-//! Requests reach cores, answers reach those who asked; both take time, and a dead process answers
-//! nothing.
-//!
-//! Not here: what clients ask for (`workloads`), what workers answer (`workers`).
+//! Delivers requests to cores and replies to callers, with delays. A crashed process sends no
+//! replies.
 
 use engine::id::PartitionId;
 use server::partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
@@ -11,12 +9,12 @@ use super::queue::{Asker, MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
 impl World {
-    /// The node that leads a partition, as far as anybody can tell: the one in the latest term.
+    /// The node that leads a partition in the highest term.
     pub fn leader(&self, partition: PartitionId) -> Option<usize> {
         self.leaders(partition).last().map(|(_, at)| *at)
     }
 
-    /// The nodes that believe to lead a partition, and in which term; the latest last.
+    /// The terms and nodes of all replicas that consider themselves leader, newest last.
     pub fn leaders(&self, partition: PartitionId) -> Vec<(u64, usize)> {
         let leads = |node: &super::node::Node| {
             let resident = node.process.as_ref()?.residents.get(&partition)?;
@@ -78,7 +76,7 @@ impl World {
         Ok(())
     }
 
-    /// Another leads now: whoever still believes to is asked at once, and must not answer from what it knows.
+    /// Queries deposed leaders right after an election. They must not answer from stale state.
     pub(super) fn ask_older_leaders(&mut self, partition: PartitionId) {
         let committed = self.checkers.committed.highest(partition);
         for (_, to) in self.leaders(partition).into_iter().rev().skip(1) {

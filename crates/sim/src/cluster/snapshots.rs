@@ -20,12 +20,12 @@ use super::process::{tables_options, tables_path};
 use super::queue::{MS, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// How long a leader waits before it sends the rows again.
+/// The delay before a leader resends a snapshot.
 const AGAIN: u64 = 300 * MS;
-/// Within so many I/Os the log says that the rows count, and their file has taken its place.
+/// Upper bound on the I/Os that log and install a snapshot.
 const INSTALLATION_IOS: u64 = 8;
 
-/// A replica's rows on their way.
+/// A snapshot in flight.
 #[derive(Debug, Clone)]
 pub struct Carried {
     applied: Applied,
@@ -35,7 +35,7 @@ pub struct Carried {
 }
 
 impl World {
-    /// A leader says who needs its rows.
+    /// Sends the snapshots that a leader requests.
     pub(super) fn carry(
         &mut self,
         life: ProcessId,
@@ -51,7 +51,8 @@ impl World {
             }
             resident.carried.insert(*replica, now);
             let Some(to) = resident.node_of(*replica) else { continue };
-            // A copy takes the place of the one before when it begins, also if it breaks off at a rotten row.
+            // A snapshot supersedes the previous one when it starts, even if a corrupt row aborts
+            // it.
             let begun =
                 |leader: &_, index| process.records.on_carried(partition, leader, ReplicaId(*replica), index);
             let carried = match taken(resident, *replica, begun) {
@@ -68,7 +69,7 @@ impl World {
         Ok(())
     }
 
-    /// Rows arrive.
+    /// Delivers a snapshot.
     pub(super) fn bring_rows(
         &mut self,
         (to, replica): (usize, u64),
@@ -79,7 +80,7 @@ impl World {
         let Some(machine) = self.nodes.get_mut(to) else { return Ok(()) };
         let disk = machine.disk.clone();
         let Some(process) = machine.process(life) else { return Ok(()) };
-        // Others lie there already, or have just come to count and not yet taken their place.
+        // Another snapshot is staged, or accepted but not yet installed.
         let is_taken = |resident: &super::process::HostedReplica| {
             resident.core.is_replaced() || resident.outputs.replaced.is_some()
         };
@@ -92,7 +93,7 @@ impl World {
         }
         let written = write(&Arc::new(disk.clone()), partition, carried);
         self.look_at_disk(to);
-        // A copy that could not be written is sent again; nothing of this replica has changed.
+        // A snapshot that could not be written is sent again; nothing of this replica has changed.
         let Ok(tables) = written else { return Ok(()) };
         if !self.healed && self.random.chance(150) {
             self.marks.reach("process ends while other rows take a log's place");
@@ -105,18 +106,18 @@ impl World {
         self.feed(life, partition, Event::Brought { tables: Arc::new(tables), members })
     }
 
-    /// Whether whoever leads a partition has other members than these by now.
+    /// Whether the leader's membership now differs from `members`.
     fn is_changing(&self, partition: PartitionId, members: &replication::Membership) -> bool {
         let leader = self.leader(partition).and_then(|node| group_on(&self.nodes, node, partition));
         leader.is_some_and(|leader| leader.members() != members)
     }
 
-    /// The rows count from now on: their file takes the place of this replica's.
+    /// Replaces the replica's table file with the accepted snapshot.
     pub(super) fn replace(&mut self, life: ProcessId, partition: PartitionId) {
         self.marks.reach("rows of another replica took the place of a log");
         let Some(machine) = self.nodes.get(life.node) else { return };
         if snapshot::adopt(&machine.disk, &tables_path(partition)).is_err() {
-            // The next start makes up for it.
+            // The next start completes the installation.
             self.kill(life.node, Restart::PowerCut);
         } else {
             self.look_at_disk(life.node);

@@ -23,7 +23,7 @@ const TICKS: i64 = 3;
 pub enum Ticker {
     /// Nothing, until it is woken.
     Waits,
-    /// It is about to ask, or to hear.
+    /// A request or reply is pending.
     Busy,
     /// It has looked, and nothing is due any more.
     Rests,

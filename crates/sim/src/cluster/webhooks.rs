@@ -24,23 +24,23 @@ use crate::violation::Violation;
 const SUBSCRIPTION: &str = "receiver";
 /// More events than a run has.
 const KEEP: u64 = 1_000_000;
-/// Events of one page: few, so that pages are turned.
+/// A small page size, to exercise paging.
 const PAGE: usize = 5;
-/// How long an event is tried; it must outlast all trouble.
+/// The retry period, which must outlast the fault phase.
 const RETRY_FOR: Duration = Duration::from_secs(600);
 
-/// A leader's courier.
+/// A leader's webhook sender.
 #[derive(Debug)]
 pub struct ModelledSender {
-    /// `None` until it is known where it goes on.
+    /// `None` until the cursor has been read.
     courier: Option<WebhookSender>,
-    /// A step is on its way, or its answer.
+    /// A request or its reply is in flight.
     is_busy: bool,
-    /// When its leadership began: tells it from the courier of another one.
+    /// When its leadership began, which distinguishes it from other senders.
     since: Micros,
 }
 
-/// What became of a post, on its way back.
+/// A webhook response in flight.
 #[derive(Debug)]
 pub struct Posted {
     life: ProcessId,
@@ -50,14 +50,14 @@ pub struct Posted {
 }
 
 impl Posted {
-    /// Whose courier waits for it.
+    /// The node whose sender awaits it.
     pub fn node(&self) -> usize {
         self.life.node
     }
 }
 
 impl World {
-    /// Leadership began: the feed is configured, and its courier begins.
+    /// Leadership began: the feed is configured, and its webhook sender begins.
     pub(super) fn begin_courier(&mut self, life: ProcessId, partition: PartitionId) {
         self.configure_feed(life, partition);
         let since = self.now;
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// The courier does its next thing.
+    /// Runs the webhook sender's next step.
     pub(super) fn courier(
         &mut self,
         life: ProcessId,
@@ -144,7 +144,7 @@ impl World {
         self.feed(life, partition, Event::Questioned { question, ticket })
     }
 
-    /// What the courier asked for is there, or is not to be had.
+    /// Delivers a partition's reply or error to the webhook sender.
     pub(super) fn courier_heard(&mut self, life: ProcessId, partition: PartitionId, settled: Settled) {
         let now = Duration::from_micros(self.now);
         let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
@@ -168,8 +168,8 @@ impl World {
         self.wake_courier(life, partition, 2 * MS);
     }
 
-    /// The receiver takes the events, or does not, or does and nobody hears of it. Its answer takes its time,
-    /// and whoever posted may be gone by then.
+    /// Posts events. The receiver accepts or rejects them, and its response may be lost or outlive
+    /// the sender.
     fn post(
         &mut self,
         life: ProcessId,
@@ -200,7 +200,7 @@ impl World {
         Ok(())
     }
 
-    /// The courier hears what became of its post, if it is still there.
+    /// Delivers a webhook response, if its sender still exists.
     pub(super) fn posted(&mut self, posted: Posted) {
         let Posted { life, partition, since, outcome } = posted;
         let now = Duration::from_micros(self.now);
@@ -219,7 +219,7 @@ impl World {
         self.wake_courier(life, partition, 2 * MS);
     }
 
-    /// Somebody has all letters sent again; whether there are any.
+    /// Requests redelivery of all dead letters. Returns whether there were any.
     pub fn resend_letters(&mut self) -> bool {
         let mut any = false;
         for partition in (0..self.setup.partitions).map(PartitionId) {
@@ -237,20 +237,20 @@ impl World {
         any
     }
 
-    /// Whether every leader's courier has nothing left to do.
+    /// Whether every leader's webhook sender has nothing left to do.
     pub fn couriers_rest(&self) -> bool {
         (0..self.setup.partitions).map(PartitionId).all(|partition| {
             let node = self.leader(partition).and_then(|at| self.nodes.get(at));
             let resident = node.and_then(|node| node.process.as_ref()?.residents.get(&partition));
             let Some(resident) = resident else { return false };
-            // What is not committed yet is told later.
+            // Uncommitted events are delivered later.
             let is_committed = resident.core.committed().index == resident.core.group().last().index;
             let played = resident.courier.as_ref();
             is_committed && played.is_some_and(|played| played.courier.is_some() && !played.is_busy)
         })
     }
 
-    /// Everything that a partition has told is with the receiver.
+    /// Checks that the receiver has every event of each feed.
     pub fn look_at_deliveries(&mut self) -> Result<(), Violation> {
         for partition in (0..self.setup.partitions).map(PartitionId) {
             let Some(life) = self.leader(partition).and_then(|node| self.life(node)) else { continue };
@@ -268,7 +268,7 @@ impl World {
 }
 
 impl HostedReplica {
-    /// A ticket for the courier, which does nothing else until it has heard.
+    /// Issues a ticket for the webhook sender, which blocks until the reply.
     fn asked_by_courier(&mut self) -> Ticket {
         if let Some(played) = &mut self.courier {
             played.is_busy = true;

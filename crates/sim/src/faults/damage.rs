@@ -21,15 +21,15 @@ pub enum One {
     Row {
         /// Of this partition.
         partition: u32,
-        /// How.
+        /// The kind of corruption.
         rot: Rot,
     },
-    /// A person distrusts a replica, and has it made anew.
+    /// The operator rebuilds a replica.
     Rebuilt {
         /// Of this partition.
         partition: u32,
     },
-    /// The next sync of its log fails. Its process goes on, until somebody starts it anew.
+    /// The next WAL sync fails. The process keeps running until it is restarted.
     LogFails {
         /// This one's.
         node: usize,
@@ -52,18 +52,19 @@ pub enum Rot {
 /// What happens to several replicas of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Several {
-    /// The logs of most of them rot.
+    /// Corrupts the logs of a quorum.
     Logs,
-    /// Rows of the leader rot while another is to leave.
+    /// Corrupts the leader's rows while another replica is being replaced.
     RowsUnderAMove,
-    /// Rows of two of them rot.
+    /// Corrupts the rows of two replicas.
     Rows {
         /// One of the two takes no part any more.
         halts: bool,
     },
 }
 
-/// Harm to one node among the faults of a `plan` that lasts until `end`, unless another loses what it has.
+/// Adds a disk fault on one node to a `plan` that lasts until `end`, unless another node loses
+/// data.
 pub(super) fn of_one(seed: u64, (of, end): (Of, Micros), plan: &[(Micros, Any)]) -> Option<(Micros, Any)> {
     let random = SimEntropy::new(seed ^ 0x6861_726d_0000);
     let loses = |fault: &Any| matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. }));
@@ -80,12 +81,13 @@ pub(super) fn of_one(seed: u64, (of, end): (Of, Micros), plan: &[(Micros, Any)])
         10..13 => One::Rebuilt { partition },
         _ => return None,
     };
-    // Rot comes while there is work. A log fails late, or other faults would end its process too soon.
+    // Corruption comes while there is work. A log fails late, or other faults would end its process
+    // too soon.
     let from = if matches!(harm, One::LogFails { .. }) { end * 2 / 3 } else { 200 * MS };
     Some((from + random.below(end / 3), Any::Whole(Fault::Harm(harm))))
 }
 
-/// Harm to several replicas of a partition, once the cluster has settled.
+/// Corruption of several replicas of a partition, once the cluster has settled.
 pub fn of_several(seed: u64, partitions: u32) -> Option<(PartitionId, Several)> {
     let random = SimEntropy::new(seed ^ 0x776f_7273_7400);
     let partition = PartitionId(u32::try_from(random.below(u64::from(partitions))).unwrap_or(0));

@@ -28,7 +28,7 @@ pub enum Fault {
     Kill {
         /// On this node.
         node: usize,
-        /// How.
+        /// How the process dies.
         death: Death,
     },
     /// All nodes lose power at once.
@@ -45,7 +45,7 @@ pub enum Fault {
         /// By so much.
         ms: u64,
     },
-    /// There is no room on the disk for a while.
+    /// There is no space on the disk for a while.
     FullDisk {
         /// On this node.
         node: usize,
@@ -61,7 +61,7 @@ pub enum Fault {
         /// By so much.
         ms: u64,
     },
-    /// Whoever leads a partition stands still for a while, as a stopped virtual machine does.
+    /// A partition's leader is paused for a while, like a stopped virtual machine.
     PauseLeader {
         /// Of this partition.
         partition: u32,
@@ -92,7 +92,7 @@ pub enum Fault {
     Members {
         /// Of this partition.
         partition: u32,
-        /// They.
+        /// The ids of those replicas.
         replicas: BTreeSet<u64>,
     },
     /// The hub gets another owner.
@@ -100,7 +100,7 @@ pub enum Fault {
         /// It is carried on after so long.
         ms: u64,
     },
-    /// Whoever leads a partition is to hand over to a replica that nobody hears for a while.
+    /// A leader tries to transfer leadership to a temporarily unreachable replica.
     HandOverInVain {
         /// This partition.
         partition: u32,
@@ -111,7 +111,7 @@ pub enum Fault {
     },
     /// What only a whole cluster has.
     Whole(whole::Fault),
-    /// The links of whoever leads a partition are cut for a while.
+    /// A partition's leader is isolated for a while.
     IsolateLeader {
         /// This partition.
         partition: u32,

@@ -13,38 +13,38 @@ pub(super) const VOTERS: usize = 3;
 /// So many more things happen on seeds that keep replicas on the move.
 const CHURN: usize = 16;
 
-/// One thing that breaks in a whole cluster alone, or that somebody wants of it meanwhile.
+/// A cluster-level fault or concurrent operator command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// The process of whoever leads a partition ends, and comes back late.
+    /// A leader's process crashes and restarts late.
     StopLeader {
         /// Of this partition.
         partition: u32,
         /// So late.
         ms: u64,
     },
-    /// Nothing is heard between a site and the others for a while, or in one direction only.
+    /// A site is isolated for a while, in one or both directions.
     CutSite {
         /// This one.
         site: u64,
         /// For so long.
         ms: u64,
     },
-    /// Most links are cut for a while, so that nobody is alone and hardly anybody hears a majority.
+    /// Most links are cut for a while: no node is isolated, but few reach a quorum.
     CutLinks {
         /// But not these.
         left: Left,
         /// For so long.
         ms: u64,
     },
-    /// Whoever runs the cluster wants the hub to be at another site.
+    /// The operator wants the hub to be at another site.
     HandOver {
-        /// There.
+        /// The target site.
         site: u64,
-        /// So many seconds later it may be given up; 0: never.
+        /// Timeout after which the move may be aborted; 0 for none.
         seconds_max: u32,
     },
-    /// Whoever runs the cluster wants the hub to stay where it is after all.
+    /// The operator wants the hub to stay where it is after all.
     GiveUp,
     /// More than half of the nodes that hold the catalog end, and come back late.
     StopSeeds {
@@ -63,7 +63,7 @@ pub enum Fault {
         /// So late.
         ms: u64,
     },
-    /// A machine and its disk are lost, and never come back: whoever runs the cluster removes the node.
+    /// A machine and its disk are lost, and never come back: the operator removes the node.
     LoseNode {
         /// This one.
         node: usize,
@@ -76,9 +76,9 @@ pub enum Fault {
         /// For so long.
         ms: u64,
     },
-    /// One node's disk is harmed.
+    /// A disk fault on one node.
     Harm(One),
-    /// The catalog's replicas do not hear each other for a while; their nodes do.
+    /// The catalog's Raft messages are dropped for a while; the nodes stay connected.
     MuteCatalog {
         /// For so long.
         ms: u64,
@@ -90,7 +90,7 @@ pub enum Fault {
         /// In the future.
         ahead: bool,
     },
-    /// Whoever runs the cluster makes a node's fault domain an invalid one for a while.
+    /// The operator makes a node's fault domain an invalid one for a while.
     Bar {
         /// This one.
         node: usize,
@@ -99,17 +99,17 @@ pub enum Fault {
     },
     /// The same for the node that a replica of the hub is next sent to, at the moment at which that is asked for.
     BarNext,
-    /// Whoever runs the cluster sends a replica to another node.
+    /// The operator sends a replica to another node.
     MoveByHand {
         /// Of this partition.
         partition: u32,
     },
-    /// Whoever runs the cluster wants another number of replicas.
+    /// The operator wants another number of replicas.
     Replicate {
         /// So many, as far as there are nodes.
         replicas: u64,
     },
-    /// Whoever runs the cluster drains a node for a while.
+    /// The operator drains a node for a while.
     Drain {
         /// This one.
         node: usize,
@@ -121,9 +121,9 @@ pub enum Fault {
 /// The links that are left where most are cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Left {
-    /// Each node hears the next one and the one before.
+    /// Each node reaches only its two neighbours.
     Ring,
-    /// Two halves do not hear each other, and both hear one node.
+    /// Two halves are disconnected, but both reach one node.
     Bridge {
         /// This one.
         node: usize,
@@ -133,9 +133,9 @@ pub enum Left {
 /// A cluster to break.
 #[derive(Debug, Clone, Copy)]
 pub struct Of {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Sites.
+    /// The number of sites.
     pub sites: u64,
     /// Partitions of its hub.
     pub partitions: u32,
@@ -147,7 +147,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     let count = 1 + random.below(6);
     let mut plan: Vec<_> =
         (0..count).map(|_| (20 * MS + random.below(end - 20 * MS), fault(&random, of))).collect();
-    // The hub is handed over, and often whoever carries that on is lost at some step of it.
+    // Hand the hub over, often losing the lease controller at some step.
     for _ in 0..random.below(4) {
         let at = 20 * MS + random.below(end - 20 * MS);
         let seconds_max = u32::from(random.chance(300));
@@ -243,7 +243,7 @@ fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let at = 200 * MS + random.below(end / 4);
     if of.nodes >= 2 * VOTERS && of.nodes.is_multiple_of(2) && random.chance(400) {
-        // Late, so that the catalog has grown, and whoever counts the silence is left alone.
+        // Late, so that the catalog has grown and the failure detector runs undisturbed.
         plan.push((end - at / 2, Any::Whole(Fault::StopHalf { ms: 2_300 + random.below(300) })));
     } else if of.nodes > VOTERS && random.chance(150) {
         plan.extend([Fault::BarNext, Fault::Drain { node, ms: 600 }].map(|fault| (at, Any::Whole(fault))));

@@ -12,7 +12,7 @@ pub struct OwnedEpoch<P> {
     pub owner: P,
 }
 
-/// Where a lease is, and where it goes if it is on its way.
+/// A lease's owner, and its target if it is moving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record<P> {
     /// What every partition has, or had.
@@ -24,7 +24,7 @@ pub struct Record<P> {
 /// One change of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step<P> {
-    /// To somebody else than it is at, or is on its way to.
+    /// Moves to a site other than the current owner or target.
     Send(P),
     /// Back to the owner.
     GiveUp,

@@ -25,22 +25,22 @@ const FIRST: Record<Site> = Record { granted: OwnedEpoch { epoch: 1, owner: WEST
 struct World {
     record: Record<Site>,
     partitions: [OwnedEpoch<Site>; PARTITIONS],
-    /// What partitions were ever told to have: each may hear it at any time, and again.
+    /// Every epoch ever sent to partitions. Each may arrive at any time, repeatedly.
     told: Vec<OwnedEpoch<Site>>,
-    /// Whether two sites hear each other: of each, with the next.
+    /// Whether each site is connected to the next.
     links: [bool; 3],
     is_restored: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
-    /// Two sites hear each other no more, or again.
+    /// Cuts or restores a link.
     Link(usize),
-    /// Somebody sends it there.
+    /// An operator hands the lease to this site.
     HandOver(Site),
-    /// Whoever leads the catalog at this site does not hear the one where the lease is, or goes.
+    /// The catalog leader at this site cannot reach the lease's owner or target.
     FailOver(Site),
-    /// The preferred site is heard again.
+    /// The preferred site is reachable again.
     FailBack,
     GiveUp,
     /// Some partition knows more than the record.
@@ -52,7 +52,7 @@ enum Action {
     Restore,
 }
 
-/// The rules, and whether a lease waits for every partition: it must.
+/// The rules, and whether a lease waits forevery partition: it must.
 struct Sites {
     waits_for_all: bool,
 }
@@ -98,7 +98,7 @@ impl World {
         next
     }
 
-    /// What whoever leads the catalog at `leader` does next, who knows the record and hears some sites.
+    /// The next step of a catalog leader at `leader`, given the record and the reachable sites.
     fn carry_on(&self, leader: Site) -> Option<Self> {
         let given = *self.record.given();
         if !self.hears(leader, given.owner) {

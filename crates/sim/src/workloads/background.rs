@@ -1,7 +1,8 @@
-//! Work that does not stop: each partition keeps sending messages to all others, until every client has ended.
+//! Background traffic: each partition keeps sending messages to all others until every client
+//! finishes.
 //!
-//! Clients' scripts end, and then whatever waits for a quiet moment gets one. In a cluster that is used it never does.
-//! Not here: what becomes of these orchestrations. Nobody asks again for one, or looks at it.
+//! This exposes code that waits for a quiet moment, which a production cluster never has. These
+//! orchestrations are neither retried nor checked.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
@@ -10,20 +11,20 @@ use crate::cluster::World;
 use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
 use crate::program;
 
-/// Less than what is lost waits before it is sent again.
+/// Shorter than the resend timeout.
 const EVERY: Micros = 120 * MS;
-/// One of so many seeds has it: those whose sites may be lopsided.
+/// Enabled on one seed in this many: those whose sites may be unbalanced.
 const SEEDS: u64 = 7;
 
 impl World {
-    /// Lets it begin, on some seeds.
+    /// Starts background traffic, on some seeds.
     pub(crate) fn begin_bustle(&mut self) {
         if self.setup.seed % SEEDS == 2 && self.setup.backup.is_none() {
             self.queue.push(self.now + EVERY, SimEvent::Bustle);
         }
     }
 
-    /// One more orchestration on each partition, which tells somebody on every partition something.
+    /// Starts an orchestration on each partition that sends to every partition.
     pub(crate) fn bustle(&mut self) {
         if self.healed && self.clients.all_ended() {
             return;
@@ -39,7 +40,7 @@ impl World {
         self.queue.push(now + EVERY, SimEvent::Bustle);
     }
 
-    /// Whoever leads a partition is asked once to start an orchestration with this program.
+    /// Asks a partition's leader to start this program, without retries.
     pub(crate) fn start_aside(&mut self, partition: PartitionId, words: &str) {
         let (now, Some(leader)) = (self.now, self.leader(partition)) else { return };
         let start = StartOrchestration {

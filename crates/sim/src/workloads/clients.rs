@@ -1,8 +1,7 @@
-//! Clients: each goes through its script, one call at a time, and repeats a call with the same
-//! request id until it is answered for certain.
+//! Simulated clients. Each runs its script one call at a time, retrying with the same request id
+//! until it gets a definite reply.
 //!
-//! Not here: what the answers must be (`checkers::outcomes`). An answer that is unknown, late or
-//! lost is neither yes nor no.
+//! An unknown, late or lost reply is neither success nor failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +50,7 @@ pub struct Clients {
     next_call: u64,
     /// Those that are told to remove what has ended.
     purging: bool,
-    /// Those of whom what makes them fail is mended.
+    /// Instances whose cause of failure has been fixed.
     mended: BTreeSet<String>,
 }
 
@@ -99,7 +98,7 @@ impl Clients {
         self.clients.iter().find(|client| client.script.instance == instance)?.script.scheduled
     }
 
-    /// Whether what makes this instance fail is mended: it or its topmost parent was rewound.
+    /// Whether what makes this instance fail is fixed: it or its topmost parent was rewound.
     pub fn is_mended(&self, instance: &str) -> bool {
         let top = instance.split('/').next().unwrap_or(instance);
         self.mended.contains(top)
@@ -229,7 +228,7 @@ fn question_about(id: &str) -> Option<Query> {
     }
 }
 
-/// 32 hex digits, as ingress mints them; the same for every repetition of a start.
+/// 32 hex digits, as ingress mints them; the same forevery repetition of a start.
 fn execution(instance: &str) -> String {
     let hash = |start: u64| {
         instance
@@ -290,7 +289,7 @@ impl World {
             self.marks.reach("client call repeated");
         }
         let anybody = usize::try_from(self.clients.random.below(self.nodes.len() as u64)).unwrap_or(0);
-        // Where two believe to lead, each has its chance: the old one must not answer.
+        // Stale leaders are tried too, and must not answer.
         let leaders = self.leaders(partition);
         let chosen = usize::try_from(self.clients.random.below(leaders.len() as u64)).unwrap_or(0);
         if leaders.len() > 1 {
@@ -340,7 +339,7 @@ impl World {
         if waits && client.tries == tries { self.call(at) } else { Ok(()) }
     }
 
-    /// A client hears what became of its call.
+    /// Delivers a call's outcome to its client.
     pub(crate) fn answered(&mut self, call: u64, settled: Settled) -> Result<(), Violation> {
         let Some(at) = self.clients.calls.get(&call).copied() else { return Ok(()) };
         let Some(client) = self.clients.clients.get(at) else { return Ok(()) };

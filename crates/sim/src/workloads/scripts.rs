@@ -1,8 +1,7 @@
-//! Programs and scripts, drawn from the seed: what each orchestration does and what its client does
-//! to it.
+//! Generates orchestration programs and client scripts from the seed.
 //!
-//! Not here: doing it. Every event that a program waits for is raised once by its client or sent
-//! once by another orchestration, so that what it comes to is known beforehand.
+//! Every awaited event is sent exactly once, by the client or another orchestration, so the result
+//! is known in advance.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,11 +38,11 @@ pub enum ClientOp {
     Purge,
     /// Look until it has failed, or ended otherwise.
     AwaitFailure,
-    /// Mend what made it fail, and let it try again.
+    /// Fix the cause of its failure and rewind it.
     Rewind,
     /// Look until it has ended.
     AwaitEnd,
-    /// Begin it anew.
+    /// Restart the instance.
     Restart,
     /// Signal an entity, with this number.
     Signal(u64),
@@ -235,7 +234,7 @@ fn script(
     Script { instance: name.to_owned(), program, expected, scheduled, known_by_execution, deeds }
 }
 
-/// Some fail and are rewound, some begin anew, and some that are ended have descendants that would
+/// Some fail and are rewound, some restart, and some that are ended have descendants that would
 /// never end alone.
 fn lives(
     random: &SimEntropy,

@@ -16,13 +16,13 @@ pub use observed::observed;
 pub use reports::{About, Report, SOURCE_OWN, TTL_MAX, reports};
 pub use verdict::{Finding, Policy, Verdict, judge};
 
-/// How something is, the worst last. Numbers are never used again.
+/// How something is, the worst last. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Health {
     /// Nothing is known against it.
     Ok = 0,
-    /// It works, and somebody should look.
+    /// Working, but needs attention.
     Warning = 1,
     /// It does not work, or is about not to.
     Error = 2,

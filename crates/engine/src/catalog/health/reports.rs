@@ -37,7 +37,7 @@ pub struct About {
     pub property: String,
 }
 
-/// What somebody says of a subject: a command, and the row that it becomes.
+/// A health report, as both command and row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Report {
     /// Which report.
@@ -55,7 +55,7 @@ pub struct Report {
     /// After that it is forgotten. Otherwise it becomes an error: its source should have spoken again.
     #[prost(bool, tag = "5")]
     pub remove_when_expired: bool,
-    /// Where its source counts: one with a lower number than the last has been overtaken on its way.
+    /// The source's sequence number, if it has one. A report below the stored number is stale.
     #[prost(uint64, tag = "6")]
     pub sequence: u64,
     /// When the catalog took it; a command's is not looked at.
@@ -136,7 +136,7 @@ impl State<'_> {
         Ok(Reply::Noted)
     }
 
-    /// Removes reports that are forgotten, or of what is gone for good; how many are left.
+    /// Removes reports that are forgotten, or of what is gone permanently; how many are left.
     fn clear_reports(&mut self) -> Loaded<usize> {
         let (mut left, mut there) = (0, BTreeSet::new());
         for report in all(&self.tx)? {

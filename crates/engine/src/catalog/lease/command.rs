@@ -3,10 +3,10 @@
 use crate::catalog::lease::record::LeasePolicy;
 use crate::id::LogId;
 
-/// Sends a lease on its way.
+/// Starts a lease move.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MoveLease {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The version of the lease that this was decided on.
@@ -31,8 +31,8 @@ pub struct MoveLease {
     /// The highest epoch that some partition is known to have, where that is above what the lease says.
     #[prost(uint64, tag = "8")]
     pub epoch_known: u64,
-    /// The app that is to have it, empty for every app; absent: the one that has it, or would where a move
-    /// is under way.
+    /// The app that is to have it, empty forevery app; absent: the one that has it, or would where
+    /// a move is under way.
     #[prost(string, optional, tag = "9")]
     pub app: Option<String>,
 }
@@ -40,7 +40,7 @@ pub struct MoveLease {
 /// Ends a move: every partition has its epoch.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GrantLease {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The move's epoch.
@@ -49,7 +49,7 @@ pub struct GrantLease {
     /// Where it went: a catalog that was restored may have given the epoch to another site since.
     #[prost(string, tag = "3")]
     pub to: String,
-    /// How long the hub stood still, in milliseconds, as far as whoever carried the move has seen.
+    /// The hub's pause in milliseconds, as observed by the lease controller.
     #[prost(uint64, optional, tag = "4")]
     pub pause_ms: Option<u64>,
     /// To which app.
@@ -80,7 +80,8 @@ impl From<LogId> for LogPosition {
     }
 }
 
-/// What is under way in a hub: after a loss, activities that may run again and timers that are set anew.
+/// What is under way in a hub: after a loss, activities that may run again and timers that are set
+/// again.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct OpenWork {
     /// Activities without a result.
@@ -94,7 +95,7 @@ pub struct OpenWork {
 /// Says that a lease stays at a site that is gone, or that its site is back.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NoteOwner {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The version of the lease that this was decided on.
@@ -105,10 +106,10 @@ pub struct NoteOwner {
     pub is_gone: bool,
 }
 
-/// Says that a hub could go back to the site that it prefers if somebody approved, or that somebody does.
+/// Proposes a failback for approval, or approves it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NoteReturn {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The version of the lease that this was decided on.
@@ -125,7 +126,7 @@ pub struct NoteReturn {
 /// Says what a hub's operators want of its lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetLeasePolicy {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The version of the lease that this was decided on.

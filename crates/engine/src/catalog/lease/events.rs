@@ -19,8 +19,8 @@ use crate::partition::command::Moment;
 use crate::partition::feed::Lifecycle;
 use crate::partition::feed::command::{LeaseEvent, LeasePlace, LeaseStands};
 
-/// How far a lease is, and what became of it after a place, the oldest first. `None`: it is not further. Who
-/// has no place yet is told nothing but where to begin.
+/// Returns the lease's current cursor and the events since the given one, oldest first, or `None`
+/// if it has not advanced. Without a cursor, returns only the starting point.
 pub fn news_of_lease(
     lease: &Lease,
     changes: &[LeaseChange],
@@ -37,7 +37,7 @@ pub fn news_of_lease(
         return None;
     }
     let mut events = Vec::new();
-    // Receipts may be newer than the record: those are for the next time.
+    // Receipts newer than the record are left for the next call.
     for change in changes.iter().filter(|change| change.epoch <= lease.epoch) {
         if (change.epoch, false) > after.of_move() && change.before() != change.after() {
             events.extend(told(begun(change.cause()), Some(change.began), &Told::from(change)));
@@ -54,7 +54,7 @@ pub fn news_of_lease(
     let stays = Told { epoch: *epoch, from, to, cause: *cause, by, operation: "" };
     match (after.stands(), stands) {
         (_, LeaseStands::Unowned) => events.extend(told(&[Lifecycle::Unowned], lease.unowned_since, &stays)),
-        // Where it went elsewhere, that was told.
+        // A move to another site has its own events.
         (LeaseStands::Unowned, LeaseStands::Granted) if now.epoch == after.epoch => {
             events.extend(told(&[Lifecycle::Acquired], None, &stays));
         }
@@ -119,7 +119,7 @@ fn granted(change: &LeaseChange) -> &'static [Lifecycle] {
         }
         Failover if change.before() != change.after() => &[Lifecycle::Lost, Lifecycle::Acquired],
         Failover | GivenUp | Expired => &[Lifecycle::HandoverAborted],
-        // Its owner stays: nobody has to hear of it.
+        // The owner is unchanged, so there is no event.
         Created | Renewed => &[],
     }
 }

@@ -14,13 +14,13 @@ use crate::time::Timestamp;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Minutes of a day.
 const MINUTES: u32 = 24 * 60;
-/// Entries that are on their way to replicas whenever there is work: a replica that lacks no more has all.
+/// Normal replication lag under load, in entries. A replica within it counts as caught up.
 const ON_THE_WAY: u64 = 1_000;
 /// The preferred site may be asked to be fine for so long, and no longer: 7 days.
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
-/// Bytes of the address of whoever is asked.
+/// Size limit of the health check URL.
 const URL_BYTES_MAX: usize = 1_024;
-/// More returns a day than this are flapping, whoever allows them.
+/// More failbacks per day are flapping, whatever the policy.
 const RETURNS_MAX: u32 = 24;
 
 /// When a hub goes back by itself.
@@ -38,7 +38,7 @@ pub struct FailBack {
     /// Asked whether the site is fine, by `http` or `https`; empty: nobody is.
     #[prost(string, tag = "4")]
     pub ask: String,
-    /// Only once somebody has approved it.
+    /// Whether failback needs an operator's approval.
     #[prost(bool, tag = "5")]
     pub is_approved_first: bool,
 }
@@ -78,7 +78,7 @@ pub struct ReturnFacts {
 /// What keeps a hub where it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gate {
-    /// Its policy does not want it to go back by itself, or it is there, or on its way.
+    /// The policy disables failback, or the lease is at the preferred site or moving.
     Policy,
     /// The site has not been there for long enough.
     Stable,
@@ -92,7 +92,7 @@ pub enum Gate {
     Workers,
     /// The site is not to have it.
     Drained,
-    /// Whoever was asked does not say that the site is fine.
+    /// The health check does not report the site as healthy.
     Health,
     /// Nobody has approved it. Always the last.
     Approval,
@@ -147,8 +147,8 @@ pub(super) fn waits_for_approval(lease: &Lease) -> bool {
         && fail_back.as_ref().is_some_and(|wanted| wanted.is_approved_first)
 }
 
-/// How often a hub went back to the site that it prefers by itself within the last day, or may have begun to: the
-/// receipt of a move that was given up or has expired does not say where it was to go.
+/// Counts failbacks in the last day. Aborted and expired moves count too, because their receipts
+/// omit the target.
 pub fn returns_of_lease(changes: &[LeaseChange], preferred: &str, at: Timestamp) -> u32 {
     let is_one = |change: &&LeaseChange| {
         let is_undone = matches!(change.cause(), LeaseCause::GivenUp | LeaseCause::Expired);
@@ -167,14 +167,14 @@ pub(super) fn is_consistent(policy: &LeasePolicy) -> bool {
     policy.preferred.is_some()
         && policy.ownership() == Ownership::OneSite
         && *stable_seconds <= STABLE_SECONDS_MAX
-        // Who is gone sooner than he counts as back would come and go all the time.
+        // A stability period shorter than the failure timeout would cause flapping.
         && stable_seconds.saturating_mul(1_000) >= policy.silence_ms
         && (1..=RETURNS_MAX).contains(returns_max)
         && is_url(ask)
         && window.is_none_or(|Window { from, to }| from < MINUTES && to < MINUTES && from != to)
 }
 
-/// Empty, or what may be somebody to ask: who looks closer is whoever takes it from a person.
+/// Whether the text is empty or a plausible URL. The API validates it fully.
 fn is_url(text: &str) -> bool {
     let is_web = text.starts_with("https://") || text.starts_with("http://");
     text.is_empty()

@@ -46,7 +46,7 @@ pub use unknown_writes::{RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
 
 /// Receipts that are kept of a hub, the newest.
 pub const LEASE_CHANGES_MAX: usize = 100;
-/// How long a way back waits for somebody's approval, in seconds: a day. Then it is proposed anew.
+/// A failback proposal expires after a day, and is then proposed again.
 const RETURN_SECONDS: u64 = 24 * 60 * 60;
 
 impl State<'_> {
@@ -186,7 +186,7 @@ impl State<'_> {
         if let Some(refusal) = self.complaint_about(&command.policy, before)? {
             return Ok(Reply::Refused(refusal));
         }
-        // A way back is proposed again by whatever holds from now on.
+        // Failback is proposed again under the new policy.
         Ok(Reply::Lease(self.store_lease(Lease {
             policy: command.policy.clone(),
             returning: None,

@@ -9,7 +9,7 @@ use crate::time::Timestamp;
 
 /// Bytes of the text that says who wants something.
 const BY_BYTES_MAX: usize = 256;
-/// No partition has an epoch near the end of the numbers: whoever says so is wrong.
+/// A reported epoch above this is implausible.
 const EPOCH_KNOWN_MAX: u64 = 1 << 62;
 
 /// The move that a command begins, in the place of another if there was one.
@@ -38,7 +38,7 @@ pub(super) fn next_move(
     }
 }
 
-/// The app that a lease is to be of: it stays the same unless somebody names another.
+/// The app named by the command, or else the current one.
 pub(super) fn app(lease: &Lease, command: &MoveLease) -> String {
     let same = match command.cause() {
         LeaseCause::GivenUp | LeaseCause::Expired => lease.party().app,
@@ -79,8 +79,7 @@ pub(super) fn cannot_move(
     (!is_allowed).then_some(refusal)
 }
 
-/// Whether a move is to a site that is not to have the hub until somebody says so. What is there, or on its way
-/// back, may stay.
+/// Whether a move targets a drained site. A lease that is there, or moving back there, may stay.
 pub(super) fn is_kept_out(lease: &Lease, command: &MoveLease) -> bool {
     use LeaseCause::{Created, Expired, FailBack, Failover, GivenUp, HandOver, Release, Renewed, TakeOver};
     let comes_anew = match command.cause() {

@@ -14,7 +14,7 @@ use crate::rows::Loaded;
 const ACTIVITIES_MAX: usize = 256;
 /// Workers that it trusts, and sites that it closes.
 const PARTIES_MAX: usize = 64;
-/// A site is not given up sooner, since connections break for a moment, nor later than after ten minutes.
+/// Allowed failure timeouts: long enough to ride out a reconnect, and at most ten minutes.
 const SILENCE_MS: std::ops::RangeInclusive<u32> = 1_000..=600_000;
 
 impl Lease {

@@ -36,7 +36,7 @@ impl fmt::Display for Party<'_> {
 /// The app lease of one hub: the site and the app whose workers bring it forward.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Lease {
-    /// Whose.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The epoch that was granted last, from 1 on.
@@ -54,7 +54,7 @@ pub struct Lease {
     /// Who wanted that.
     #[prost(string, tag = "6")]
     pub by: String,
-    /// It is on its way: partitions may have either owner.
+    /// The move in progress, during which partitions may have either owner.
     #[prost(message, optional, tag = "7")]
     pub moving: Option<LeaseMove>,
     /// What the hub's operators want.
@@ -63,13 +63,13 @@ pub struct Lease {
     /// How often any of this was changed; 0: never.
     #[prost(uint64, tag = "9")]
     pub version: u64,
-    /// Since when nobody hears the owner's site, while no other site can or may have it.
+    /// Since when the owner's site has been unreachable with no eligible replacement.
     #[prost(message, optional, tag = "10")]
     pub unowned_since: Option<Moment>,
     /// The app that it was granted to; empty: workers of every app are given work.
     #[prost(string, tag = "11")]
     pub app: String,
-    /// Every gate on the way back to the preferred site was open but somebody's approval.
+    /// A failback that has passed every gate except approval.
     #[prost(message, optional, tag = "12")]
     pub returning: Option<LeaseReturn>,
 }
@@ -106,13 +106,13 @@ impl Lease {
         self.policy.is_every_sites()
     }
 
-    /// Whether it is on its way to somebody else than its owner.
+    /// Whether the lease is moving to a different owner.
     pub fn is_leaving(&self) -> bool {
         self.given().1 != self.party()
     }
 }
 
-/// A way back to the preferred site that somebody is to approve.
+/// A failback proposed for approval.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseReturn {
     /// Since when it waits.
@@ -133,28 +133,28 @@ impl LeaseReturn {
     }
 }
 
-/// A lease on its way to a site.
+/// A lease move in progress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseMove {
     /// The epoch that it brings; higher than any before.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// The site; the owner itself where a move was given up.
+    /// The target site, which is the owner's after an abort.
     #[prost(string, tag = "2")]
     pub to: String,
-    /// Why.
+    /// Why the move was started.
     #[prost(enumeration = "LeaseCause", tag = "3")]
     pub cause: i32,
     /// Who wanted it.
     #[prost(string, tag = "4")]
     pub by: String,
-    /// By which whoever began it finds out what became of it.
+    /// The id by which the requester looks up the outcome.
     #[prost(string, tag = "5")]
     pub operation: String,
-    /// Since when the lease is on its way, other moves that this one took the place of included.
+    /// When the lease started moving, including superseded moves.
     #[prost(message, required, tag = "6")]
     pub began: Moment,
-    /// When it may be given up for taking too long; never, if absent.
+    /// When the move may be aborted for taking too long; never, if absent.
     #[prost(message, optional, tag = "7")]
     pub expires: Option<Moment>,
     /// The app; see [`Lease::app`].
@@ -169,7 +169,7 @@ impl LeaseMove {
     }
 }
 
-/// A receipt: the lease was granted anew.
+/// The receipt of a lease grant.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseChange {
     /// The epoch from then on.
@@ -184,7 +184,7 @@ pub struct LeaseChange {
     /// The owner from then on.
     #[prost(string, tag = "4")]
     pub to: String,
-    /// Why.
+    /// Why the lease changed.
     #[prost(enumeration = "LeaseCause", tag = "5")]
     pub cause: i32,
     /// Who wanted it.
@@ -239,17 +239,17 @@ impl LeaseChange {
 pub enum LeaseCause {
     /// The hub was created.
     Created = 0,
-    /// Somebody sent it to the site.
+    /// A caller handed the lease to the site.
     HandOver = 1,
-    /// Somebody pulled it to the site.
+    /// A caller took the lease over for the site.
     TakeOver = 2,
-    /// Somebody wanted the owner to have it no more.
+    /// A caller released the lease from its owner.
     Release = 3,
     /// The owner's site was gone.
     Failover = 4,
     /// The site that the hub prefers was fine again.
     FailBack = 5,
-    /// Somebody gave the move up: back to the owner.
+    /// A caller aborted the move, returning the lease to its owner.
     GivenUp = 6,
     /// The move took too long: back to the owner.
     Expired = 7,
@@ -267,7 +267,7 @@ pub struct LeasePolicy {
     /// Whose workers are given work.
     #[prost(enumeration = "Ownership", tag = "2")]
     pub ownership: i32,
-    /// Until then the lease does not leave a site that is gone unless somebody says so.
+    /// Automatic failover is paused until this time.
     #[prost(message, optional, tag = "3")]
     pub failover_paused_until: Option<Moment>,
     /// Names of activities that run at every site; `*`: all. What earlier versions wrote; now they are among
@@ -286,7 +286,7 @@ pub struct LeasePolicy {
     /// Workers that may run activities away from the owner's site, where `activities` lets them.
     #[prost(message, repeated, tag = "8")]
     pub grants: Vec<WorkerGrant>,
-    /// Sites that are not to have it until somebody says so.
+    /// Sites that may not receive the lease until an operator allows it.
     #[prost(string, repeated, tag = "9")]
     pub drained: Vec<String>,
     /// Milliseconds of silence after which its site counts as gone; 0: what each node's settings say.

@@ -9,24 +9,24 @@ use crate::id::{HubId, InstanceId};
 use crate::partition::command::Moment;
 use crate::rows::{Loaded, Range, decode};
 
-/// So many a receipt names; a node gives no more at once.
+/// Maximum unknown writes per receipt, and per report from a node.
 pub const UNSETTLED_MAX: usize = 100;
-/// Bytes of the word for what was asked.
+/// Size limit of an operation name.
 const VERB_BYTES_MAX: usize = 32;
 
 /// A write whose caller was told that its outcome is not known.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UnknownWrite {
-    /// What was asked: `start`, `raise`, ...
+    /// The operation, such as `start` or `raise`.
     #[prost(string, tag = "1")]
     pub verb: String,
-    /// Of which instance or entity.
+    /// The target instance or entity.
     #[prost(string, tag = "2")]
     pub instance: String,
-    /// When its caller was told.
+    /// When the response was sent.
     #[prost(message, required, tag = "3")]
     pub at: Moment,
-    /// The node that told him.
+    /// The node that responded.
     #[prost(uint64, tag = "4")]
     pub node: u64,
 }
@@ -34,10 +34,10 @@ pub struct UnknownWrite {
 /// Adds writes to the receipt that ended an epoch.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RecordUnknownWrites {
-    /// Whose lease.
+    /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The epoch in which they were asked.
+    /// The lease epoch in which the writes were requested.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     /// At most [`UNSETTLED_MAX`].
@@ -46,7 +46,7 @@ pub struct RecordUnknownWrites {
 }
 
 impl State<'_> {
-    /// The same again changes nothing.
+    /// Repeating the command has no effect.
     pub(in crate::catalog) fn note_unsettled(&mut self, command: &RecordUnknownWrites) -> Loaded<Reply> {
         let is_write = |write: &UnknownWrite| {
             (1..=VERB_BYTES_MAX).contains(&write.verb.len()) && InstanceId::parse(&write.instance).is_ok()

@@ -20,7 +20,7 @@ pub(super) struct Sought<'a> {
     pub(super) target: usize,
     /// With fewer nodes than this nothing is moved.
     pub(super) min: usize,
-    /// `None`: it is the catalog, which is small and goes where it is needed, room or not.
+    /// `None` for the catalog, which is small and ignores capacity limits.
     pub(super) policy: Option<&'a PlacementPolicy>,
 }
 
@@ -148,7 +148,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Without nodes that nobody hears or whose disk is full, as far as that matters already.
+    /// Excludes unresponsive and full nodes, except where they may keep a replica.
     pub(super) fn without_silent(mut self, absent: &Absent) -> Self {
         let others = self.candidates.iter().filter(|it| !it.is_kept);
         self.barred.extend(others.filter_map(|it| Some((it.node.id, absent.bars(it.node.id)?))));
@@ -264,7 +264,7 @@ impl<'a> Field<'a> {
         (self.cost(&best) < self.cost(chosen)).then_some(best)
     }
 
-    /// With two exchanged, where a site has too many and that mends it.
+    /// Tries a double swap to fix a site with too many replicas.
     fn exchanged_twice(&self, chosen: &[usize]) -> Option<Vec<usize>> {
         let cost = self.cost(chosen);
         if cost.hard.site == 0 {

@@ -14,58 +14,58 @@ use crate::catalog::placement::{Group, Loads, barred, loads};
 use crate::catalog::{HubView, NodeState, NodeView, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 
-/// Pairs of domains that are named; all are counted.
+/// Maximum domain pairs listed by name. All pairs are counted.
 const PAIRS_NAMED_MAX: usize = 20;
 
 /// What a layout survives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultTolerance {
-    /// Every group, those nearest to their end first.
+    /// Every group, closest to quorum loss first.
     pub groups: Vec<GroupTolerance>,
     /// From single nodes to the outermost domains; then sites.
     pub levels: Vec<LevelTolerance>,
 }
 
-/// How far one group is from the end.
+/// A group's margin to quorum loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupTolerance {
-    /// Whose partition; 0: the catalog's own.
+    /// The partition's hub; 0 for the catalog.
     pub hub: HubId,
     /// Which partition.
     pub partition: PartitionId,
     /// How many replicas it has.
     pub replicas: usize,
-    /// How many more nodes must be lost, the right ones, until it has no majority; 0: it has none.
+    /// The fewest further node failures that lose the quorum; 0 if it is already lost.
     pub losses: usize,
 }
 
-/// What the loss of domains of one level does.
+/// The impact of losing domains at one level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LevelTolerance {
     /// Which level.
     pub level: Level,
-    /// Every domain.
+    /// The impact of losing each domain alone.
     pub domains: Vec<DomainLoss>,
     /// How many pairs of domains there are.
     pub pairs: usize,
-    /// How many of them may be lost and every group goes on.
+    /// How many pairs can be lost with every group keeping its quorum.
     pub pairs_survived: usize,
     /// Pairs that stop a group although neither does alone; the first 20.
     pub fatal_pairs: Vec<(String, String)>,
 }
 
-/// What the loss of one domain does.
+/// The impact of losing one domain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainLoss {
-    /// Its name; empty: nodes that do not say.
+    /// Its name; empty for nodes that specify none.
     pub domain: String,
-    /// So many nodes go.
+    /// Number of nodes lost.
     pub nodes: usize,
-    /// So many replicas go.
+    /// Number of replicas lost.
     pub replicas: usize,
-    /// These groups have no majority then.
+    /// The groups that lose their quorum.
     pub stops: Vec<(HubId, PartitionId)>,
-    /// For all replicas that go there are other nodes with room, where their hubs may be.
+    /// Whether all lost replicas fit on other nodes that their hubs' policies allow.
     pub fits_elsewhere: bool,
 }
 
@@ -106,7 +106,8 @@ struct Spare<'a> {
 }
 
 impl Spare<'_> {
-    /// Whether these groups find all their nodes outside a domain, each taking those with most room.
+    /// Whether these groups fit outside a domain, each taking the nodes with the most spare
+    /// capacity.
     fn suffices(&self, groups: &[&PlacementView], level: Level, lost: &str) -> bool {
         let mut loads = self.loads.clone();
         let left: Vec<&NodeView> =
@@ -175,7 +176,7 @@ fn of_level(
     summed(level, losses, &pairs)
 }
 
-/// How many living replicas of a group are in each domain.
+/// How many live replicas of a group are in each domain.
 fn counts<'a>(
     placement: &PlacementView,
     domains: &BTreeMap<NodeId, &'a str>,

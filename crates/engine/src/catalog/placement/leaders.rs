@@ -20,7 +20,7 @@ const ONE_IN: usize = 8;
 pub struct Leadership {
     /// Who leads.
     pub leaders: BTreeMap<Group, NodeId>,
-    /// Nodes that may: they are heard, and not on their way out.
+    /// Eligible nodes: reachable and not leaving.
     pub fit: BTreeSet<NodeId>,
     /// Nodes whose disk or links are slow: a leader answers nothing before its own disk and another node have it.
     pub slow: BTreeSet<NodeId>,
@@ -37,7 +37,7 @@ pub struct Leadership {
 /// A partition that should be led by another of its replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HandOver {
-    /// Which.
+    /// The group's hub and partition.
     pub group: Group,
     /// Who leads it.
     pub from: NodeId,

@@ -12,26 +12,26 @@ use crate::catalog::NodeView;
 use crate::id::NodeId;
 use crate::mutants;
 
-/// After so long without a look, what was seen before counts no more.
+/// A longer gap between observations invalidates the earlier ones.
 const BLIND_MAX: Duration = Duration::from_secs(30);
 
-/// Since when nodes are silent, by the clock of whoever listens.
+/// When each node became unresponsive, on the observer's clock.
 #[derive(Debug, Default)]
 pub struct NodeLiveness {
     since: BTreeMap<NodeId, Duration>,
-    /// What was silent before counts from here on.
+    /// No replacement timeout starts before this time.
     counts_from: Duration,
     looked_at: Duration,
     too_many: bool,
 }
 
 impl NodeLiveness {
-    /// A node is heard, however shortly.
+    /// Resets a node's timeout after any contact, however brief.
     pub fn ends(&mut self, node: NodeId) {
         self.since.remove(&node);
     }
 
-    /// Looks which of the nodes are heard at `now`.
+    /// Records which nodes are reachable at `now`.
     pub fn look(&mut self, nodes: &[NodeView], heard: &BTreeSet<NodeId>, now: Duration) {
         let silent: BTreeSet<NodeId> =
             nodes.iter().map(|node| node.id).filter(|node| !heard.contains(node)).collect();
@@ -46,7 +46,7 @@ impl NodeLiveness {
         self.looked_at = now;
     }
 
-    /// Who is silent, and when others take the places of those who stay so.
+    /// Returns the unresponsive nodes and their replacement deadlines.
     pub fn absent(&self, replace_after: Duration) -> Absent {
         let absence = |since: &Duration| Absence {
             since: *since,
@@ -57,51 +57,53 @@ impl NodeLiveness {
     }
 }
 
-/// The nodes that nobody hears at one moment, and those that could not write what they are sent.
+/// The nodes that are unresponsive or unable to write at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Absent {
-    /// That moment, as all times here by the clock of whoever listens.
+    /// That moment. All times here are on the observer's clock.
     pub at: Duration,
-    /// Each that nobody hears.
+    /// The unresponsive nodes.
     pub nodes: BTreeMap<NodeId, Absence>,
-    /// Those of them that only count as such: they are heard, and say that their log has failed or stalled.
+    /// The subset that is reachable but reports a failed or stalled WAL.
     pub failed: BTreeSet<NodeId>,
-    /// Each that says that its disk is full, or too full for a copy. It keeps what it holds, however long that lasts.
+    /// Nodes whose disk is full, or too full for a snapshot. They keep their replicas indefinitely.
     pub full: BTreeSet<NodeId>,
-    /// Each that says that its disk is slow. Only its leaders go elsewhere for that.
+    /// Nodes that report a slow disk. Only leadership moves off them.
     pub slow: BTreeSet<NodeId>,
-    /// The same of its links to other nodes.
+    /// Nodes that report slow links, treated like `slow`.
     pub slow_links: BTreeSet<NodeId>,
 }
 
-/// A node that nobody hears.
+/// An unresponsive node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Absence {
-    /// When it was heard last, or somebody began to listen.
+    /// The last contact, or the start of observation.
     pub since: Duration,
-    /// When others take its place. `None`: too many nodes are silent, and people have to decide.
+    /// The replacement deadline. `None` if so many nodes are unresponsive that an operator must
+    /// decide.
     pub replaced_at: Option<Duration>,
 }
 
 impl Absent {
-    /// Whether nobody hears a node.
+    /// Whether a node is unresponsive.
     pub fn is_silent(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
     }
 
-    /// Whether a node is silent for so long that others take its place.
+    /// Whether a node has passed its replacement deadline.
     pub fn is_replaced(&self, node: NodeId) -> bool {
         let replaced_at = self.nodes.get(&node).and_then(|absence| absence.replaced_at);
         replaced_at.is_some_and(|at| at <= self.at)
     }
 
-    /// Why a node gets no new replica now, as what it is.
+    /// The condition that bars a node from new replicas, if any.
     pub fn bars(&self, node: NodeId) -> Option<&'static str> {
         let is_full = self.full.contains(&node);
         self.is_silent(node).then_some("silent").or(is_full.then_some("out of disk space"))
     }
 
-    /// Whether a node may hold a replica: a full one what it holds already, a silent one that for a while.
+    /// Whether a node may hold a replica. A full node keeps those it has; an unresponsive one does
+    /// until its deadline.
     pub(super) fn lets_hold(&self, node: NodeId, holds_it: bool) -> bool {
         let may_stay = holds_it || mutants::active(mutants::SILENT_CHOSEN);
         self.bars(node).is_none() || (may_stay && !self.is_replaced(node))
@@ -115,7 +117,7 @@ mod tests {
 
     const AFTER: Duration = Duration::from_secs(60);
 
-    /// Five nodes, listened to by the first.
+    /// Five nodes, observed by the first.
     struct Listener(NodeLiveness, Vec<NodeView>);
 
     impl Listener {
@@ -123,7 +125,8 @@ mod tests {
             Self(NodeLiveness::default(), (1..=5).map(|id| node(id, "", "", "")).collect())
         }
 
-        /// Looks each second until `until`, while these are silent; who is replaced then.
+        /// Observes once per second while `silent` are unresponsive, and returns the replaced
+        /// nodes.
         fn look(&mut self, seconds: std::ops::Range<u64>, silent: &[u64]) -> Vec<u64> {
             let heard = (1..=5).filter(|id| !silent.contains(id)).map(NodeId).collect();
             for second in seconds {

@@ -57,7 +57,7 @@ pub struct Requirements<'a> {
     pub target: usize,
     /// So many, or it is not placed.
     pub min: usize,
-    /// Somebody has said that one domain of the level to survive is enough.
+    /// The operator accepts a single domain at the level to survive.
     pub one_domain_is_fine: bool,
     /// Where it may be.
     pub policy: &'a PlacementPolicy,
@@ -169,8 +169,8 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let most = |of: &[&NodeView]| levels.iter().filter_map(|level| seeds_that_survive(of, *level)).min();
     let target = match most(&all).zip(most(&able)) {
         Some((wanted, possible)) => wanted.min(possible.max(kept)),
-        // Where no node is left for them, voters stay. One voter is for clusters that begin: three do not become
-        // one because a node is drained, nor do two whose third is being made anew.
+        // Where no node is left for them, voters stay. One voter is for clusters that begin: three
+        // do not become one because a node is drained, nor do two whose third is being rebuilt.
         None if able.is_empty() || (now.len() > 1 && nodes.len() >= SEEDS_MIN) => now.len(),
         None => 1,
     };

@@ -29,7 +29,7 @@ pub struct Cluster<'a> {
     pub placements: &'a [PlacementView],
     /// Groups that have not yet become what they are to be: left alone.
     pub changing: &'a BTreeSet<(HubId, PartitionId)>,
-    /// Nodes that nobody hears, or whose disk is full.
+    /// Unresponsive and full nodes.
     pub absent: &'a Absent,
 }
 
@@ -112,7 +112,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
         }
     }
     for placement in settled(cluster) {
-        // The catalog is small, and whoever votes on it is better left alone.
+        // The catalog is small, so its voters are best left in place.
         let is_free = placement.hub != CATALOG && !moved.contains(&(placement.hub, placement.partition));
         if plan.moves.len() < limit
             && is_free
@@ -147,7 +147,7 @@ pub fn blocked_by(cluster: Cluster<'_>, node: NodeId) -> Vec<Blocked> {
     let on_it = cluster.placements.iter().filter(holds);
     let blocked = on_it.filter_map(|placement| {
         let blocked = urgency(cluster, &loads, placement).err();
-        // The room that one takes is not there for the next.
+        // Each step consumes capacity.
         if let Some((_, nodes)) = step(cluster, &loads, placement) {
             note(&mut loads, placement, &nodes);
         }
@@ -269,7 +269,7 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
         wish
     };
     let mut loads = Cow::Borrowed(loads);
-    // A replica that was given up to be made anew has left its room free, however full its node is.
+    // A replica evicted for a rebuild has freed its slot, however full its node is.
     let left =
         cluster.nodes.iter().find(|node| now.len() < wish.target && placement.left.first() == Some(&node.id));
     if let Some(NodeView { id, capacity: Some(capacity), .. }) = left {
@@ -356,9 +356,9 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             let leave = now.iter().copied().filter(|node| !kept.contains(node));
             let absent = cluster.absent;
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
-            // Two get their third first. Were the newcomer lost on its way, the replica that it was to replace
-            // would have to make room for another on its own node, and one copy would be left. For the same reason
-            // one that is lost already, after a move by hand, is not sent back.
+            // Grow from two replicas to three first. If the incoming replica were lost, the one it
+            // replaces would have to yield to another on its own node, leaving one copy. For the
+            // same reason, a replica lost after a manual move is not moved back.
             let untried = self::field(cluster, loads, placement)?.without(&placement.left);
             let has_other = untried.open(&untried.places(&now)).next().is_some();
             let waits = now.len() == 2 && field.target() >= THIRD && !(absent.is_silent(leaves) && has_other);
@@ -367,8 +367,8 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             if may_shrink(&field, now.len()) || mutants::active(mutants::DRAINED_WITHOUT_ANOTHER) {
                 return Some((why, others.collect()));
             }
-            // Where a replica was lost on its way here, the node that it was to leave has one yet, and no room for
-            // another of the same partition.
+            // If a replica was lost while moving here, the source node still has one and cannot
+            // host a second.
             let left = if cluster.absent.is_silent(leaves) { &placement.left[..] } else { &[] };
             // A witness that is to leave later is one still, and a hub's partition has no two.
             let witnessed = placement.replicas.iter().any(|it| it.is_witness() && is_kept(&it.node));

@@ -90,7 +90,7 @@ pub fn barred(
     policy.keeps_off(&node.fault_domain).or(is_full.then_some("full"))
 }
 
-/// What a layout does not give, although somebody wants it.
+/// A requested property that a layout lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Warning {
     /// Fewer replicas than there should be.

@@ -297,7 +297,8 @@ fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
         let counts = |placements: &[PlacementView]| -> Vec<usize> {
             placements.iter().map(|placement| placement.replicas.len()).collect()
         };
-        // Of two replicas neither may be lost: there is one, or there are three, unless somebody wants two.
+        // Of two replicas neither may be lost: there is one, or there are three, unless two are
+        // requested.
         let full = |hub: &HubView| match usize::try_from(hub.replicas_target).unwrap() {
             3.. if nodes.len() == 2 => 1,
             target => target.min(nodes.len()),

@@ -49,7 +49,7 @@ fn is_carried(event: &HistoryEvent) -> bool {
     !matches!(event.kind, None | Some(EventKind::ExecutionStarted(_) | EventKind::OrchestratorStarted(_)))
 }
 
-/// Its children live on, and stay children of the instance: whoever ends or removes that may mean them too.
+/// Children keep running and stay attached to the instance, for recursive termination and purge.
 fn leave_old_execution(state: &mut State, instance: &mut Instance) {
     let row = &instance.row;
     let (execution, has_children) = (row.number, row.children > 0);

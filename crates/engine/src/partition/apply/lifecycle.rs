@@ -22,7 +22,8 @@ use crate::rows::Loaded;
 
 /// The error type of a child that was terminated: it has no failure of its own.
 const TERMINATED: &str = "OrchestrationTerminated";
-/// The edition from which on a failed instance keeps the events that it has not read, for a rewind.
+/// The first edition in which a failed instance keeps the events that it has not read, for a
+/// rewind.
 const UNREAD_KEPT_SINCE: u32 = 4;
 
 /// Creates an instance of an id that is free.

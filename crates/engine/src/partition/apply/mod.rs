@@ -1,8 +1,7 @@
-//! One match over all commands, then one file per command.
+//! Dispatches each command to its handler, one file per command.
 //!
-//! Not here: loading rows (the caller's) and performing effects (the server's). A command's file
-//! reads the state through the rooms' verbs only and never fails halfway: a row that is not in
-//! memory ends the attempt with nothing changed.
+//! Handlers access rows only through the methods of `state` and never fail halfway: a row that is
+//! not in memory aborts the attempt without changes. The caller loads rows and executes effects.
 
 mod acknowledge_messages;
 mod actions;

@@ -1,7 +1,7 @@
-//! A client removes a finished instance.
+//! Purges a finished instance.
 //!
-//! Not here: removing its many rows (`sweep`). The id is free at once; what is left is named by
-//! numbers that no later instance gets.
+//! Its id is reusable immediately. `sweep` deletes the remaining rows, whose keys hold numbers that
+//! no later instance gets.
 
 use crate::mutants;
 use crate::partition::StatusName;

@@ -24,10 +24,11 @@ use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
-/// The edition from which on a parent that purges a child, or starts it again, does not wait for a worker to confirm the
-/// child's termination.
+/// The first edition in which a parent that purges a child, or starts it again, does not wait for a
+/// worker to confirm the child's termination.
 const TERMINATION_HASTENED_SINCE: u32 = 4;
-/// The edition from which on a child that is started again has the children of its earlier attempts.
+/// The first edition in which a child that is started again has the children of its earlier
+/// attempts.
 const FAMILY_INHERITED_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> {
@@ -104,7 +105,8 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
             lifecycle::send_child_ended(state, message.parent.clone(), None, Some(failure))?;
             return lifecycle::send_forget_child(state, message.parent.clone());
         }
-        // Its children may run on, and whoever ends or removes the whole finds them only through this id.
+        // Its children may still run, and recursive termination or purge finds them only through
+        // this id.
         let inherits = existing.has_children() && state.edition >= FAMILY_INHERITED_SINCE;
         family = inherits.then(|| state.family(&mut existing));
         lifecycle::remove(state, &existing, if inherits { Reach::Bequeathed } else { Reach::Instance })?;

@@ -1,8 +1,8 @@
-//! A client holds an instance's inbox, or releases it.
+//! Suspends and resumes delivery of an instance's inbox.
 //!
-//! Not here: telling workers. Suspension is the server's affair: a turn in flight finishes and
-//! counts, the next is not handed out, and the events in history are for people only, because
-//! workers buffer badly when they see them.
+//! Suspension is server-side: a turn in flight still completes, but no further turn is dispatched.
+//! The history events are for display only, because workers that see them buffer events
+//! incorrectly.
 
 use crate::event::{EventKind, ExecutionResumed, ExecutionSuspended};
 use crate::partition::apply::event;

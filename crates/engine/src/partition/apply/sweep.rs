@@ -69,7 +69,7 @@ fn sweep_all(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded
     Ok(true)
 }
 
-/// Removes a page of one room's rows; true when none is left.
+/// Removes a page of one table's rows; true when none is left.
 fn sweep_room(
     state: &mut State,
     sweep: &SweepRow,

@@ -15,7 +15,8 @@ use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
-/// The edition from which on a suspended instance gets no last turn, in which it would act on all that was held.
+/// The first edition in which a suspended instance gets no last turn, in which it would act on all
+/// that was held.
 const HELD_STAYS_HELD_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &Terminate) -> Loaded<Reply> {
@@ -78,8 +79,8 @@ fn ask(state: &mut State, instance: &mut Instance, output: Option<String>, recur
     Ok(Reply::Done)
 }
 
-/// A child that has children does not wait for its worker. They hear of a termination only when it has ended, so each
-/// generation would wait in turn, while the last one goes on making more.
+/// A child with children ends without waiting for its worker. Termination propagates only after it
+/// ends, so each generation would otherwise wait in turn while the last kept spawning more.
 pub(super) fn hasten_for_descendants(state: &mut State, instance: &Instance) {
     if matches!(instance.status(), Status::Terminating(asked) if asked.recursive) && instance.has_children() {
         let (instance, execution) = (instance.id.as_str().to_owned(), instance.row.execution.clone());

@@ -1,6 +1,6 @@
-//! What can be asked of entities, and what entities and orchestrations tell each other.
+//! Entity commands, and messages between entities and orchestrations.
 //!
-//! Field numbers are the log's format (version 1) and never reused.
+//! Part of the log format (version 1): field numbers are never reused.
 
 use std::collections::BTreeMap;
 
@@ -124,7 +124,7 @@ pub enum OperationActionKind {
 }
 
 /// A batch that no worker can take, or that failed too often: its calls fail, its signals stay, and
-/// the entity is held with the reason until somebody resumes it.
+/// the entity is held with the reason until it is resumed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MarkEntityStuck {
     /// The entity.
@@ -194,7 +194,7 @@ pub struct EntityReplied {
     pub result: OperationResult,
 }
 
-/// A lock request on its way from entity to entity.
+/// A lock request, forwarded from entity to entity.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LockEntities {
     /// Who wants the locks.
@@ -218,7 +218,7 @@ pub enum LockWay {
     Straight = 0,
     /// From its orchestration's partition, and so behind all that.
     FromOrchestration = 1,
-    /// It is on its way back there.
+    /// It is returning to the orchestration's partition.
     ToOrchestration = 2,
 }
 
@@ -235,7 +235,7 @@ impl LockEntities {
         (self.way() == LockWay::ToOrchestration).then(|| Self { way, ..self.clone() })
     }
 
-    /// Whose partition it is sent to, on its way to this entity.
+    /// The instance whose partition is the next hop towards `next`.
     pub(crate) fn addressee(&self, next: &EntityId) -> Option<InstanceId> {
         match self.way() {
             LockWay::Straight | LockWay::FromOrchestration => Some(next.as_instance().clone()),
@@ -247,7 +247,7 @@ impl LockEntities {
 /// All locks of a section are held.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LocksGranted {
-    /// Whose.
+    /// The critical section that requested the lock.
     #[prost(message, required, tag = "1")]
     pub section: Section,
 }
@@ -295,7 +295,7 @@ pub struct StartDetached {
     /// W3C trace context.
     #[prost(message, optional, tag = "7")]
     pub trace: Option<TraceContext>,
-    /// Labels.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "8")]
     pub tags: BTreeMap<String, String>,
     /// Whether an instance that has ended gives its id up for this one. From edition 4 on.

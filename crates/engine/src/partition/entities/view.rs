@@ -223,7 +223,8 @@ pub fn locks(rows: &WorkingSet, after: Option<&EntityId>, limit: usize) -> Resul
     let page = tx.range(&Range { from, ..all })?;
     let ids: Vec<EntityId> = page.iter().filter_map(|(key, _)| entity_of(key)).collect();
     tx.want(ids.iter().map(keys::entity))?;
-    // What is missing is asked for together: each miss makes the question begin again, and its partition waits.
+    // Request all missing rows at once, because each miss restarts the query and stalls the
+    // partition.
     let (mut found, mut missing) = (Vec::new(), Needs::default());
     for id in ids {
         let Some(entity) = load(&tx, &id)? else { continue };

@@ -20,7 +20,7 @@ pub fn circle(locks: &[LockedEntity]) -> BTreeSet<&Section> {
             behind.entry(&lock.holder.section).or_default().push(&waiter.section);
         }
     }
-    // Whoever waits for nobody goes on, and after it whoever waited for it; the rest never does.
+    // Repeatedly remove unblocked sections. The remainder is deadlocked.
     let mut free: Vec<&Section> = behind.keys().copied().filter(|it| !stopped.contains_key(*it)).collect();
     while let Some(holder) = free.pop() {
         for waiter in behind.remove(holder).unwrap_or_default() {

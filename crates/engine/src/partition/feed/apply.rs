@@ -11,7 +11,7 @@ use crate::partition::feed::rows::{self, CURSOR, CursorRow, DeadLetterRow, EVENT
 use crate::partition::state::State;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, decode};
 
-/// Letters a subscription keeps; later ones are counted as missed.
+/// Maximum dead letters per subscription. Further ones are counted as missed.
 const LETTERS_MAX: u64 = 10_000;
 
 pub(crate) fn configure(state: &mut State, command: &ConfigureFeed) -> Loaded<Reply> {
@@ -56,7 +56,7 @@ fn subscribe(state: &mut State, wanted: &[String], last: u64) -> Loaded<bool> {
     Ok(any)
 }
 
-/// Takes their cursors from subscriptions that are not wanted any more, letters first.
+/// Deletes the dead letters and then the cursors of removed subscriptions.
 fn unsubscribe_others(state: &mut State, wanted: &[String]) -> Loaded<Steps> {
     let known = state.tx.range(&Range::all(KeyBuilder::room(CURSOR), limits::CASCADE_ROWS_MAX))?;
     let mut steps = Steps::None;
@@ -136,7 +136,7 @@ pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeFeed) -> Loade
     Ok(Reply::Done)
 }
 
-/// Keeps a letter for an event, or notes that its delivery has failed again.
+/// Stores a dead letter, or records another failed delivery.
 fn bury(state: &mut State, name: &str, cursor: &mut CursorRow, dead: &Undelivered) -> Loaded<()> {
     let key = rows::letter(name, dead.number);
     let known: Option<DeadLetterRow> = state.tx.get(&key)?;
@@ -157,7 +157,7 @@ fn bury(state: &mut State, name: &str, cursor: &mut CursorRow, dead: &Undelivere
     state.tx.put(key, &row)
 }
 
-/// Marks letters as wanted again, at most a page of them.
+/// Marks up to one page of dead letters for redelivery.
 pub(crate) fn resend(state: &mut State, command: &ResendEvents) -> Loaded<Reply> {
     let name = &command.subscription;
     if state.tx.bytes(&rows::cursor(name))?.is_none() {

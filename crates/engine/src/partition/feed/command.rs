@@ -1,13 +1,11 @@
-//! What is asked of a feed.
-//!
-//! Not here: doing it (`apply`). Part of the log's format: field numbers are never used again.
+//! Feed commands. Part of the log format: field numbers are never reused.
 
 use crate::catalog::LeaseCause;
 use crate::partition::command::{Moment, RequestId};
 use crate::partition::feed::Lifecycle;
 
-/// The leader: how many events to keep, and for whom. A subscription that is new begins with what
-/// happens from now on; one that is not named any more is forgotten with its letters.
+/// Leader: sets retention and subscriptions. A new subscription starts at the end of the feed; an
+/// omitted one is deleted with its dead letters.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ConfigureFeed {
     /// Events to keep; 0: none, and forget what there is.
@@ -30,7 +28,7 @@ pub struct AcknowledgeFeed {
     /// Those that could not be delivered, now or again.
     #[prost(message, repeated, tag = "3")]
     pub dead: Vec<Undelivered>,
-    /// Letters that were delivered after all.
+    /// Dead letters that have now been delivered.
     #[prost(uint64, repeated, tag = "4")]
     pub delivered: Vec<u64>,
 }
@@ -64,7 +62,7 @@ pub struct LeasePlace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum LeaseStands {
-    /// It is on its way.
+    /// A move is in progress.
     Moving = 0,
     /// It is where it went.
     Granted = 1,
@@ -82,7 +80,7 @@ impl LeasePlace {
 /// Something that became of the hub's lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseEvent {
-    /// What.
+    /// The kind of lifecycle event.
     #[prost(enumeration = "Lifecycle", tag = "1")]
     pub what: i32,
     /// When; absent: when it is told.
@@ -97,7 +95,7 @@ pub struct LeaseEvent {
     /// Where it goes, or went.
     #[prost(string, tag = "5")]
     pub to: String,
-    /// Why.
+    /// Why the lease changed.
     #[prost(enumeration = "LeaseCause", tag = "6")]
     pub cause: i32,
     /// Who wanted it.
@@ -128,7 +126,7 @@ pub struct Undelivered {
     pub attempts: u32,
 }
 
-/// A client: deliver letters once more.
+/// Client: redeliver dead letters.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ResendEvents {
     /// Which subscription's.

@@ -1,13 +1,10 @@
-//! What became of instances and of the hub's lease, event by event, for those outside who want to be told: an outbox to
-//! the world.
+//! The feed: a transactional outbox of instance and lease events for external subscribers.
 //!
-//! A partition keeps a feed only where its hub asks for one ([`command::ConfigureFeed`]); otherwise
-//! nothing here costs anything. Events are numbered without gaps and kept within a bound; each
-//! subscription has a cursor, and letters for what could not be delivered. Not here: delivering
-//! (`server::events`), and which subscriptions there are (the settings).
+//! The entry that changes an instance also appends the event, atomically. Events are numbered
+//! without gaps and retained up to a limit. Each subscription has a cursor and dead letters.
+//! `server::events` delivers to the subscriptions in the settings.
 //!
-//! The one thing to know: an event is appended by the very entry that changes the instance, so
-//! there is never one without the other.
+//! A feed costs nothing unless the hub enables it ([`command::ConfigureFeed`]).
 
 pub(crate) mod apply;
 pub(crate) mod backup;
@@ -20,13 +17,13 @@ mod view;
 
 pub use view::{DeadLetter, FeedStatus, LifecycleEvent, Subscription, dead_letters, events, standing};
 
-/// What became of an instance, or of the hub's lease. Numbers are stored and never used again.
+/// What became of an instance, or of the hub's lease. Numbers are stored and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Lifecycle {
     /// It was created, or its scheduled start has come.
     Started = 1,
-    /// Somebody holds it.
+    /// The instance was suspended.
     Suspended = 2,
     /// It goes on.
     Resumed = 3,
@@ -36,7 +33,7 @@ pub enum Lifecycle {
     Completed = 5,
     /// It finished with a failure.
     Failed = 6,
-    /// Somebody ended it.
+    /// The instance was terminated.
     Terminated = 7,
     /// It was removed.
     Purged = 8,
@@ -44,7 +41,7 @@ pub enum Lifecycle {
     Rewound = 9,
     /// It was imported from a backup.
     Restored = 10,
-    /// The hub's lease: somebody sends it to another site.
+    /// A handover of the hub's lease has started.
     HandoverStarted = 20,
     /// It is at the other site.
     HandoverCompleted = 21,

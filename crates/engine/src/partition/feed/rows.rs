@@ -18,7 +18,7 @@ pub(crate) struct FeedHead {
     /// The first event there is. Invariant: rows are contiguous from `first` to `last`.
     #[prost(uint64, tag = "2")]
     pub(crate) first: u64,
-    /// The last number given. Invariant: never falls, also while the feed is off.
+    /// The last number given. Invariant: never decreases, also while the feed is off.
     #[prost(uint64, tag = "3")]
     pub(crate) last: u64,
     /// How far the hub's lease has been told; absent where nobody has begun.
@@ -65,7 +65,7 @@ pub(crate) struct CursorRow {
     /// Events that went before they could be delivered, because the bound was reached.
     #[prost(uint64, tag = "2")]
     pub(crate) missed: u64,
-    /// Letters. Invariant: as many as there are rows of them.
+    /// The number of dead letter rows.
     #[prost(uint64, tag = "3")]
     pub(crate) letters: u64,
 }
@@ -81,10 +81,10 @@ pub(crate) struct DeadLetterRow {
     pub(crate) why: String,
     #[prost(uint32, tag = "3")]
     pub(crate) attempts: u32,
-    /// When the last attempt was given up.
+    /// When the last attempt failed.
     #[prost(message, required, tag = "4")]
     pub(crate) at: Moment,
-    /// Somebody wants it delivered again.
+    /// Redelivery was requested.
     #[prost(bool, tag = "5")]
     pub(crate) again: bool,
 }
@@ -112,7 +112,7 @@ pub(crate) fn letter(name: &str, number: u64) -> Key {
     letters(name).number(number).key()
 }
 
-/// The number in the key of an event or a letter: its last part.
+/// The number in the key of an event or a dead letter: its last part.
 pub(crate) fn number_of(key: &Key) -> Option<u64> {
     key.as_bytes().last_chunk().map(|bytes| u64::from_be_bytes(*bytes))
 }

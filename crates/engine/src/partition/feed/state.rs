@@ -1,6 +1,4 @@
-//! The verbs of the feed: tell what became of an instance, and forget what is over the bound.
-//!
-//! Not here: cursors and letters (`apply`).
+//! Appends events to the feed and trims it to its limit.
 
 use crate::event::FailureDetails;
 use crate::limits;

@@ -15,9 +15,9 @@ use crate::time::Timestamp;
 pub struct LifecycleEvent {
     /// Its place in the feed, from 1, without gaps.
     pub number: u64,
-    /// What.
+    /// The kind of lifecycle event.
     pub what: Lifecycle,
-    /// When.
+    /// When the event occurred.
     pub at: Timestamp,
     /// The instance.
     pub instance: String,
@@ -27,7 +27,7 @@ pub struct LifecycleEvent {
     pub name: String,
     /// Its version.
     pub version: Option<String>,
-    /// Why, where somebody said; the message of a failure.
+    /// The caller's reason, or the failure message.
     pub reason: String,
     /// What became of the hub's lease, where it is about that: then it has no instance.
     pub lease: Option<LeaseEvent>,
@@ -42,9 +42,9 @@ pub struct DeadLetter {
     pub why: String,
     /// How many attempts there were.
     pub attempts: u32,
-    /// When the last one was given up.
+    /// When the last attempt failed.
     pub at: Timestamp,
-    /// Somebody wants it delivered again.
+    /// Redelivery was requested.
     pub again: bool,
 }
 
@@ -128,7 +128,7 @@ pub fn events(rows: &WorkingSet, after: u64, limit: usize) -> Result<Vec<Lifecyc
         .collect())
 }
 
-/// A subscription's letters after number `after`, at most `limit`.
+/// A subscription's dead letters after number `after`, at most `limit`.
 pub fn dead_letters(
     rows: &WorkingSet,
     subscription: &str,

@@ -16,7 +16,8 @@ use crate::rows::Loaded;
 use crate::time::Timestamp;
 use crate::{limits, mutants};
 
-/// The edition from which on an update undoes nothing that came since it was decided on: another one, or a tick.
+/// The first edition in which an update undoes nothing that came since it was decided on: another
+/// one, or a tick.
 const UPDATES_CHECKED_SINCE: u32 = 4;
 
 pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
@@ -136,8 +137,8 @@ fn is_due(command: &FireSchedule, at: Timestamp) -> bool {
     run_is_behind && command.next.is_none_or(|next| is_later(Some(next), Some(latest)))
 }
 
-/// The next tick that somebody has computed, unless it has been run meanwhile. Which comes after it is not known here:
-/// see [`super::ScheduleView::is_next_unknown`].
+/// The proposed next tick, unless it has been run meanwhile. Which comes after it is not known
+/// here: see [`super::ScheduleView::is_next_unknown`].
 fn behind(next: Moment, last: Option<Moment>) -> Moment {
     last.filter(|last| !is_later(Some(next), Some(*last))).map_or(next, |last| just_after(last.into()).into())
 }

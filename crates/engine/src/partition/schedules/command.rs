@@ -16,7 +16,7 @@ pub struct Spec {
     /// JSON text.
     #[prost(string, optional, tag = "3")]
     pub input: Option<String>,
-    /// Labels.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "4")]
     pub tags: BTreeMap<String, String>,
     /// Five fields; absent where there is an interval.
@@ -104,7 +104,7 @@ pub struct ChangeSchedule {
     /// See [`PutSchedule::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// What.
+    /// The change to apply.
     #[prost(oneof = "Change", tags = "10, 11, 12, 13")]
     pub change: Option<Change>,
 }
@@ -145,7 +145,7 @@ pub struct ResumeSchedule {
     pub generation: Option<u64>,
 }
 
-/// Gone.
+/// Deletes the schedule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DeleteSchedule {}
 

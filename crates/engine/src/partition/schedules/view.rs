@@ -133,8 +133,8 @@ impl ScheduleView {
         self
     }
 
-    /// Whether `next` is no tick, but the first moment after the last: a change came as that was run. Whoever proposes
-    /// ticks finds the next one.
+    /// Whether `next` is a placeholder just after the last tick, because a change raced with that
+    /// tick. The ticker computes the real one.
     pub fn is_next_unknown(&self) -> bool {
         self.next.is_some() && self.next == self.last.map(just_after)
     }

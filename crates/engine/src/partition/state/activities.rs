@@ -18,8 +18,8 @@ use crate::rows::{Cached, Loaded, Row};
 /// page of tasks is small.
 const INLINE_INPUT_BYTES: usize = 512;
 
-/// The number under which tasks are kept whose execution ended in the turn that scheduled them:
-/// they run, and nobody hears of it.
+/// The execution number for tasks scheduled in their execution's final turn. They run, but their
+/// results are discarded.
 pub(crate) const DETACHED: u64 = 0;
 
 /// Who waits for an activity's outcome.

@@ -24,7 +24,7 @@ pub(crate) struct ChildRow {
     pub(crate) standing: i32,
 }
 
-/// How a child stands, as far as its parent knows. Numbers are the row format's and never used again.
+/// How a child stands, as far as its parent knows. Numbers are the row format's and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum ChildStatus {

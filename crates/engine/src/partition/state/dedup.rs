@@ -15,7 +15,7 @@ pub(crate) struct ReceivedRow {
     /// The sender's lineage at its first message.
     #[prost(uint64, tag = "1")]
     pub(crate) lineage: u64,
-    /// All messages up to this one have arrived. Invariant: never falls.
+    /// All messages up to this one have arrived. Invariant: never decreases.
     #[prost(uint64, tag = "2")]
     pub(crate) last: u64,
 }

@@ -39,7 +39,7 @@ pub(crate) struct HistoryHead {
     /// Some events are for people only.
     #[prost(bool, tag = "5")]
     hidden: bool,
-    /// Events that name large texts, which are held apart.
+    /// Events that name large payloads, which are stored out of line.
     #[prost(uint32, tag = "6")]
     naming: u32,
 }
@@ -63,11 +63,11 @@ impl HistoryHead {
 pub(crate) enum Audience {
     /// Workers and people.
     All,
-    /// People.
+    /// For display only; not sent to workers.
     People,
 }
 
-/// Events on their way into the history, in order.
+/// Events to append to the history, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Addition(Vec<(Audience, Bytes)>);
 
@@ -196,8 +196,8 @@ fn visible_part(chunk: &Bytes) -> Bytes {
     Bytes::from(visible)
 }
 
-/// The history as workers are sent it, and how many bytes that is. Where it is more than `bytes_max`,
-/// nobody is sent it in one message, and its large texts are not looked up.
+/// The history as workers are sent it, and how many bytes that is. Where it is more than
+/// `bytes_max`, nobody is sent it in one message, and its large payloads are not looked up.
 pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loaded<(Vec<Bytes>, usize)> {
     let head = row.history.unwrap_or_default();
     let chunks: Vec<Key> = (0..head.chunks).map(|chunk| keys::history(row.number, chunk)).collect();
@@ -223,7 +223,7 @@ pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loa
     Ok((past, bytes))
 }
 
-/// A chunk with its large texts in their places: the other events are copied.
+/// A chunk with its large payloads in their places: the other events are copied.
 fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
     let mut full = Vec::with_capacity(whole_bytes(chunk));
     for (audience, event) in read_chunk(chunk).expect("a history chunk is read once when it is loaded") {
@@ -232,7 +232,7 @@ fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
     Ok(Bytes::from(full))
 }
 
-/// Asks for all large texts that these name at once, so that they are not missed one by one.
+/// Asks for all large payloads that these name at once, so that they are not missed one by one.
 fn want_named(tx: &Transaction, stored: &[Bytes]) -> Loaded<()> {
     let named: BTreeSet<_> =
         stored.iter().flat_map(|it| crate::payload::references(it)).map(|it| it.hash).collect();
@@ -251,7 +251,7 @@ pub(crate) fn events_in_full(tx: &Transaction, events: Vec<Bytes>) -> Loaded<Vec
     events.into_iter().map(|event| event_in_full(tx, event)).collect()
 }
 
-/// An encoded event with its large texts in their places.
+/// An encoded event with its large payloads in their places.
 fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
     if !has_reference(&event) {
         return Ok(event);

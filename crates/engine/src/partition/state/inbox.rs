@@ -1,8 +1,7 @@
-//! What has arrived for an instance and no turn has consumed, in order.
+//! An instance's unconsumed events, in arrival order.
 //!
-//! Not here: chunks (`queue`) and when it is delivered (`view::turn`). The inbox belongs to the
-//! instance, not to an execution: continue-as-new moves nothing, however much waits. An event that
-//! means one execution only carries its number and is passed over by any other.
+//! The inbox belongs to the instance, so continue-as-new moves nothing. An event addressed to one
+//! execution carries its number, and other executions skip it.
 
 use bytes::Bytes;
 use prost::Message;

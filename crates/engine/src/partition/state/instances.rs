@@ -1,7 +1,7 @@
-//! One small row an instance: who it is, where it is in its life, where its other rows are.
+//! One small row per instance: identity, status and the location of its other rows.
 //!
-//! Not here: texts of any size (`values`), events (`history`, `inbox`), open tasks. An idle
-//! instance is this row and what it waits for.
+//! Payloads (`values`), events (`history`, `inbox`) and open tasks are stored separately. An idle
+//! instance consists of this row and what it waits for.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub(crate) struct InstanceRow {
     /// The turn that is due next, from 1 in each execution.
     #[prost(uint64, tag = "13")]
     pub(crate) turn: u64,
-    /// The time of the last turn. Invariant: never falls, across executions too.
+    /// The time of the last turn. Invariant: never decreases, across executions too.
     #[prost(message, optional, tag = "14")]
     pub(crate) started_at: Option<Moment>,
     /// Tells a repeat of the last accepted answer from a stale one.
@@ -104,7 +104,7 @@ pub(crate) struct InstanceRow {
 
 impl Row for InstanceRow {}
 
-/// Locks on entities, asked for or held. One at a time: whoever holds locks waits for no others.
+/// Entity locks, requested or held. An execution that holds locks cannot request more.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct OpenSection {
     /// The orchestration's own name for it.

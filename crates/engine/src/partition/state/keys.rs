@@ -1,8 +1,8 @@
-//! The keys of a partition's rooms (version 1 of the format): tags are never used again.
+//! Row keys of a partition's tables (format version 1). Tags are never reused.
 //!
-//! Not here: what the rows hold (each room's own file). Most keys hold the number of an execution
-//! or of an instance's life instead of its id: numbers are never reused, so what an old execution
-//! left behind cannot be taken for a new one's and may be swept later.
+//! Most keys hold an execution or incarnation number instead of the instance id. These numbers are
+//! never reused, so an old execution's rows cannot be mistaken for a new one's and can be swept
+//! later.
 
 use crate::id::{EntityId, InstanceId, LogId, PartitionId, fmix64, fnv1a64};
 use crate::partition::command::{RequestId, Section};
@@ -123,7 +123,7 @@ pub(crate) fn timer(execution: u64, task: TaskKey) -> Key {
     task.on(KeyBuilder::room(TIMER).number(execution)).key()
 }
 
-/// Everything of one room that belongs to an execution or a life.
+/// Everything of one table that belongs to an execution or a life.
 pub(crate) fn of(room: u8, number: u64) -> KeyBuilder {
     KeyBuilder::room(room).number(number)
 }
@@ -192,7 +192,7 @@ pub(crate) fn locked(id: &EntityId) -> Key {
     KeyBuilder::room(LOCKED).text(id.as_str()).key()
 }
 
-/// A large text, by its content.
+/// A large payload, by its content.
 pub(crate) fn payload(hash: PayloadHash) -> Key {
     KeyBuilder::room(PAYLOAD).bytes(&hash.0).key()
 }
@@ -205,8 +205,8 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
     KeyBuilder::room(PAYLOAD_IDLE).time(until).bytes(&hash.0).key()
 }
 
-/// Whether a row of this key may name large texts: not those themselves, the partition's own row, or the feed's, where
-/// the end of a name and the tag behind it could pass for one.
+/// Whether a row of this key may name large payloads: not those themselves, the partition's own
+/// row, or the feed's, where the end of a name and the tag behind it could pass for one.
 pub(crate) fn holds_references(key: &Key) -> bool {
     !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE | PURGE)
 }

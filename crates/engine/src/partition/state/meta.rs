@@ -1,7 +1,6 @@
-//! The partition's own row: who owns it, how far it is, what it counts.
+//! The partition's metadata row: owner, applied position and counters.
 //!
-//! Not here: rows of instances. It is written by every entry and is the only row that the state
-//! digest leaves out, because it holds the digest.
+//! Every entry writes it. It holds the state digest, and is the only row that the digest excludes.
 
 use crate::id::{LogId, PartitionId};
 use crate::partition::command::Moment;
@@ -10,7 +9,7 @@ use crate::partition::state::status::StatusName;
 use crate::rows::Row;
 use crate::time::Timestamp;
 
-/// See the file's header.
+/// The partition's owner, applied position, counters and state digest.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MetaRow {
     /// Which partition this is, as its `RaiseEpoch` said.
@@ -46,7 +45,7 @@ pub(crate) struct MetaRow {
     /// Parked messages, ever.
     #[prost(uint64, tag = "13")]
     pub(crate) orphans: u64,
-    /// Large texts that are held apart.
+    /// Large payloads that are stored out of line.
     #[prost(uint64, tag = "19")]
     pub(crate) payloads: u64,
     /// How far the feed is; absent where none was ever kept.
@@ -111,8 +110,7 @@ impl MetaRow {
         self.numbers
     }
 
-    /// A number for whoever fences something outside: higher than any before, also where the history of the
-    /// world has changed.
+    /// Allocates a fencing token higher than all earlier ones, even across a lineage change.
     pub(crate) fn take_fence(&mut self) -> u64 {
         (self.lineage << 40) | self.take_number()
     }

@@ -123,7 +123,7 @@ impl State<'_> {
     /// Counts what the entry has added and taken away, once all its changes are made. `Missing`: it
     /// names a text that is not here, so nothing of it may be.
     pub(crate) fn count_references(&mut self) -> Loaded<Named> {
-        // Where no text is held apart, old bytes name none, and mostly nor do new ones.
+        // Where no text is stored out of line, old bytes name none, and mostly nor do new ones.
         let names = |key: &Key, bytes: &[u8]| keys::holds_references(key) && payload::has_reference(bytes);
         if self.meta.payloads == 0 && !self.tx.has_new(names) {
             return Ok(Named::Here);
@@ -179,7 +179,7 @@ impl State<'_> {
         self.tx.want(listed)
     }
 
-    /// Removes a page of what nothing names and whose time is over. True: there is more.
+    /// Deletes a page of expired, unreferenced payloads. Returns whether more remain.
     pub(crate) fn remove_idle(&mut self, after_now: Timestamp) -> Loaded<bool> {
         let idle = self.idle_before(after_now)?;
         let mut left = PARTS_REMOVED_MAX;
@@ -191,7 +191,7 @@ impl State<'_> {
         Ok(idle.len() >= PARTS_REMOVED_MAX as usize)
     }
 
-    /// The first of those that nobody names and whose time is over before `to`.
+    /// The first unreferenced payloads that expire before `to`.
     pub(crate) fn idle_before(&self, to: Timestamp) -> Loaded<Vec<(Key, Bytes)>> {
         if self.meta.payloads == 0 {
             return Ok(Vec::new());

@@ -74,7 +74,7 @@ impl Row for QueueChunk {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue<'a> {
     pub(crate) room: u8,
-    /// Names the chunks. Invariant: never used before by another queue of the room.
+    /// Names the chunks. Invariant: never used before by another queue of the table.
     pub(crate) number: u64,
     pub(crate) owner: &'a str,
 }
@@ -94,8 +94,8 @@ impl Queue<'_> {
         (!chunks.is_empty()).then(|| self.chunk(chunks.end - 1))
     }
 
-    /// Asks for as many chunks as were read before `number`: whoever misses a row begins again, and must not do so
-    /// for each chunk.
+    /// Prefetches as many chunks as were read before `number`, because each miss restarts the
+    /// caller.
     fn want_ahead(&self, tx: &Transaction, chunks: std::ops::Range<u32>, number: u32) -> Loaded<()> {
         let read = number - chunks.start;
         if !read.is_power_of_two() && !read.is_multiple_of(AHEAD_MAX) {

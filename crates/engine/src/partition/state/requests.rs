@@ -21,7 +21,7 @@ const CLEARED_MAX: usize = 64;
 /// How far past the window the oldest answer may be before clearing begins: many at once, seldom.
 const CLEARING_SLACK: Duration = Duration::from_secs(60);
 
-/// The edition from which on answers are kept with the fingerprint of their request.
+/// The first edition in which answers are kept with the fingerprint of their request.
 const FINGERPRINTS_SINCE: u32 = 4;
 
 /// The stored answer.

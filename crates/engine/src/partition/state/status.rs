@@ -17,7 +17,7 @@
 use crate::partition::command::Moment;
 use crate::time::Timestamp;
 
-/// See the file's header. Numbers are the row format's and never used again.
+/// An instance's stored status. Numbers are part of the row format and never reused.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Status {
     #[prost(message, tag = "40")]
@@ -225,7 +225,7 @@ pub enum StatusName {
     Completed,
     /// Ended with failure details.
     Failed,
-    /// Ended because somebody asked for it.
+    /// Ended by a termination request.
     Terminated,
 }
 

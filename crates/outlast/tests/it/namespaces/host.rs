@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-/// See the file's header.
+/// A test host with its own network namespace.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Host {
     /// A process in the network of this host; none: the network of the test.

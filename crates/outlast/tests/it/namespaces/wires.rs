@@ -50,7 +50,7 @@ pub(super) struct Counts {
     pub(super) overtaken: u64,
 }
 
-/// See the file's header. Hosts are known by their place, from 0 on.
+/// The emulated network between hosts, which are indexed from 0.
 #[derive(Debug)]
 pub(super) struct Wires {
     scratch: Scratch,

@@ -17,7 +17,7 @@ use crate::program::DEADLINE;
 /// More events than any test waits for.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
-/// See the file's header.
+/// A test webhook receiver.
 pub(crate) struct Receiver {
     url: String,
     agrees: Arc<AtomicBool>,

@@ -73,7 +73,7 @@ async fn order(ctx: Context, note: String) -> Result<(u32, String), Failure> {
     Ok((done + paid, note))
 }
 
-/// See the file's header.
+/// The workload that runs during an upgrade.
 pub(super) struct Work {
     workers: Vec<Running>,
     clients: Vec<Client>,

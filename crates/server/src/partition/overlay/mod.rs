@@ -25,7 +25,7 @@ struct Version {
 /// The rows that an entry has changed, with what the overlay had of them before.
 type Replaced = Vec<(Key, Option<Version>)>;
 
-/// See the file's header.
+/// Applied row changes awaiting a checkpoint, with undo data for uncommitted entries.
 #[derive(Debug, Default)]
 pub struct Overlay {
     newest: BTreeMap<Key, Version>,
@@ -67,8 +67,8 @@ impl Overlay {
         self.tail.push_back((id, replaced));
     }
 
-    /// Entries up to and including `upto` are committed: what they replaced is gone for good. How many rows
-    /// they have changed.
+    /// Entries up to and including `upto` are committed: what they replaced is gone permanently.
+    /// How many rows they have changed.
     pub fn commit(&mut self, upto: u64) -> usize {
         let mut rows = 0;
         while self.tail.front().is_some_and(|(id, _)| id.index <= upto) {

@@ -24,7 +24,7 @@ impl Partition {
         self.raise(&heard.unwrap_or(own), now, outputs)
     }
 
-    /// The node has heard who owns the hub. Old news changes nothing.
+    /// Handles an ownership update, ignoring stale ones.
     pub(super) fn on_owned_by(
         &mut self,
         owner: &Owner,
@@ -50,7 +50,7 @@ impl Partition {
         }
     }
 
-    /// Whoever asks for a lease to be raised knows neither lineage nor partitions.
+    /// Fills in the lineage and partitions, which the requester of a lease raise does not know.
     pub(super) fn as_own(&self, request: Request) -> Request {
         match (request, self.leads()) {
             (Request::Partition(Command::RaiseEpoch(asked)), Some(epoch)) => {

@@ -38,7 +38,7 @@ impl Partition {
         let answer = match within(question, self.answer_or_refuse(question, ticket, outputs)?) {
             Ok(answer) => answer,
             Err(too_large) => {
-                // That waits for nothing: it only says how much room to come back with.
+                // This error only reports the required size, so it need not wait.
                 outputs.settled.push((ticket, Settled::Answer(Err(too_large))));
                 return Ok(());
             }
@@ -65,7 +65,7 @@ impl Partition {
         })
     }
 
-    /// A majority follows the leader, or did after the question came; the log was committed up to `index`.
+    /// A quorum confirmed the leader after the query arrived, at commit index `index`.
     pub(super) fn on_quorum_answered(&mut self, id: u64, index: u64) {
         if self.freshness.told(id, index) {
             return;
@@ -78,7 +78,7 @@ impl Partition {
     }
 }
 
-/// The answer, if whoever asks has room for it.
+/// Enforces the caller's size limit on a result.
 fn within(question: &Query, answer: QueryResult) -> Result<QueryResult, Unavailable> {
     match (answer.bytes(), question.bytes_max()) {
         (bytes, Some(bytes_max)) if bytes > bytes_max => Err(Unavailable::TooLarge { bytes, bytes_max }),

@@ -15,7 +15,7 @@ use crate::partition::core::{Halt, Partition, Storing};
 use crate::partition::messages::{Event, Outputs, Request, Unavailable};
 use crate::partition::mutants;
 
-/// Checkpoints of other partitions make room too, and nobody tells.
+/// Polling interval: other partitions' checkpoints free budget without notification.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Bytes of changes that commands which have waited make in one round: other partitions wait for its end.
 const ROUND_BYTES: usize = 512 << 10;
@@ -29,7 +29,7 @@ pub struct Backpressure {
     pub chores_at: usize,
     /// Followers take no entries. More: on disks that are alike leaders hold back first, and nobody needs a copy.
     pub followers_at: usize,
-    /// For what waits; what finds no room is refused.
+    /// The budget for queued events. Excess events are refused.
     pub waiting: Budget,
     /// So is what has waited so long. Less than calls are held, so their callers know that nothing was changed.
     pub patience: Duration,
@@ -59,7 +59,7 @@ impl Waiting {
         Self { events: VecDeque::new(), share: limits.waiting.share() }
     }
 
-    /// Gives back an event that there is no room for.
+    /// Returns the event if it exceeds the budget.
     fn push(&mut self, now: Timestamp, event: Event) -> Option<Event> {
         let bytes = self.share.held() + bytes_of(&event);
         if self.share.is_beyond(1, bytes) {
@@ -93,7 +93,8 @@ fn bytes_of(event: &Event) -> usize {
 }
 
 impl Partition {
-    /// Bytes of changes that checkpoints are to take. None while the disk has no room for one: only a purge helps then.
+    /// Bytes of changes that checkpoints are to take. None while the disk has no space for one:
+    /// only a purge helps then.
     pub fn bytes_ahead(&self) -> usize {
         if self.storing == Storing::Deferred { 0 } else { self.overlay.bytes() }
     }
@@ -143,7 +144,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes what has waited, as far as there is room.
+    /// Processes queued events as far as the backlog allows.
     pub(in crate::partition) fn take_waiting(
         &mut self,
         now: Timestamp,

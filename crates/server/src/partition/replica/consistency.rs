@@ -9,7 +9,7 @@ use replication::{Input, Sum};
 use crate::partition::core::{Halt, Partition};
 
 impl Partition {
-    /// An entry has been applied. What is said of it waits until it is committed.
+    /// Called after applying an entry. Its digest is not reported until it commits.
     pub(in crate::partition) fn sum_up(&mut self, id: LogId) -> Result<(), Halt> {
         if !id.index.is_multiple_of(self.tuning.compared_every) || self.group.is_lone_voter() {
             return Ok(());
@@ -25,7 +25,7 @@ impl Partition {
         self.see(|rows| machine.digest(rows))
     }
 
-    /// Says what is committed by now.
+    /// Reports the digests of committed entries.
     pub(in crate::partition) fn tell_sums(&mut self) -> Result<(), Halt> {
         while self.sums.front().is_some_and(|sum| sum.upto <= self.committed.index) {
             self.sums.pop_front().map_or(Ok(()), |sum| self.feed(Input::Applied(sum)))?;
@@ -33,7 +33,7 @@ impl Partition {
         Ok(())
     }
 
-    /// What was not committed never happened.
+    /// Discards the digests of uncommitted entries.
     pub(in crate::partition) fn forget_sums(&mut self) {
         let committed = self.committed.index;
         self.sums.retain(|sum| sum.upto <= committed);

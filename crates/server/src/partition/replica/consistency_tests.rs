@@ -21,7 +21,7 @@ use crate::partition::messages::{Event, Outputs, Perform, Request};
 use crate::partition::replica::{MembersWanted, Pace};
 
 const COMPARED_EVERY: u64 = 16;
-/// Rounds of messages within which anything that is to happen has.
+/// Maximum message rounds to wait for a condition.
 const ROUNDS: usize = 2_000;
 /// Time between two ticks of a group.
 const TICK: Duration = Duration::from_millis(100);
@@ -48,9 +48,9 @@ struct Replica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hearing {
     Good,
-    /// As where it is damaged.
+    /// Like a corrupt replica.
     AllButHandOvers,
-    /// What comes for it is lost.
+    /// Drops all incoming messages.
     None,
 }
 
@@ -88,7 +88,8 @@ impl Replica {
         }
     }
 
-    /// Deals with what has come; the disk answers at once, where anybody waits. What it says to others.
+    /// Processes pending input, completing urgent writes immediately. Returns the outgoing
+    /// messages.
     fn turn(&mut self) -> Vec<(u64, Bytes)> {
         let (mut outputs, now) = (Outputs::default(), now().plus(self.later));
         if self.hearing == Hearing::None {
@@ -132,7 +133,7 @@ fn start(instance: usize) -> Command {
     })
 }
 
-/// Lets them talk until it is as wanted.
+/// Exchanges messages until `wanted` holds.
 fn until(replicas: &mut [Replica], wanted: impl Fn(&[Replica]) -> bool) {
     for _ in 0..ROUNDS {
         if wanted(replicas) {
@@ -186,7 +187,7 @@ fn grow(replicas: &mut [Replica], entries: u64) {
     }
 }
 
-/// Rows of a replica change although its log says nothing of it.
+/// Changes a replica's rows without a log entry.
 fn spoil(replica: &mut Replica, how: usize) {
     let entry = replica.core.machine.entry(now(), 0, Request::Partition(start(1_000_000 + how)));
     replica.core.apply_at(replica.core.applied(), &entry).unwrap();
@@ -294,7 +295,8 @@ fn a_leader_whose_heir_does_not_answer_still_does_what_is_due() {
     until(&mut replicas, |replicas| replicas[before].core.committed() == replicas[before].core.applied());
     replicas[heir].hearing = Hearing::None;
     replicas[before].events.push_back(Event::HandOver { to: vec![u64::try_from(heir).unwrap() + 1] });
-    // It proposes nothing while it waits for the heir, and the start is due in that time.
+    // It proposes nothing while it waits for the transfer target, and the start is due in that
+    // time.
     until(&mut replicas, |replicas| replicas[before].offered.iter().any(|instance| instance == "order-100"));
     assert_eq!(leader(&replicas), Some(before));
 }

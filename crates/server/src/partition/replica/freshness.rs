@@ -17,14 +17,14 @@ use crate::partition::mutants;
 
 /// How often the leader is asked.
 const ASK_EVERY: Duration = Duration::from_secs(3);
-/// The same where the group dozes. Longer than from one of its heartbeats to the next: an answer that comes after the
-/// next question does not count.
+/// The interval in idle mode. It exceeds the idle heartbeat interval, because a reply that arrives
+/// after the next request is ignored.
 const ASK_DOZING_EVERY: Duration = Duration::from_secs(5);
 
-/// Numbers of these reads are not those of questions, which count from 1.
+/// Numbers of these reads are not those of queries, which count from 1.
 const OWN_READS: u64 = 1 << 63;
 
-/// How far the rows are that somebody was shown.
+/// The position of the rows that a read saw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AsOf {
     /// Whose they are.
@@ -40,7 +40,7 @@ pub struct AsOf {
 /// Until when the rows have all that was committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Whole {
-    /// When the question came, at least: this replica leads.
+    /// When the query came, at least: this replica leads.
     Now,
     /// Then, by the clock of this process that never jumps.
     At(Duration),
@@ -48,7 +48,7 @@ pub enum Whole {
     Unknown,
 }
 
-/// See the file's header.
+/// Tracks when this replica was last known to be up to date.
 #[derive(Debug, Default)]
 pub(in crate::partition) struct Freshness {
     asked_at: Option<Duration>,
@@ -104,7 +104,7 @@ impl Partition {
         Ok(())
     }
 
-    /// How far the rows are that a question sees now.
+    /// How far the rows are that a query sees now.
     pub fn as_of(&mut self) -> Result<AsOf, Halt> {
         self.freshness.come_to(self.committed.index);
         let meta = self.load_meta()?;

@@ -15,7 +15,7 @@ use super::MembersWanted;
 use crate::transport::frame::{Kind, Raft};
 use crate::transport::links::{Lane, Links};
 
-/// See the file's header.
+/// A local replica's identity, table file, peer locations and fault flags, shared across threads.
 #[derive(Debug)]
 pub struct ReplicaHandle {
     /// The hub, 0 for the catalog.
@@ -24,34 +24,34 @@ pub struct ReplicaHandle {
     pub partition: PartitionId,
     /// The group, and which replica of it is here.
     pub key: GroupKey,
-    /// Where the replica's rows are.
+    /// The replica's table file.
     pub path: PathBuf,
-    /// How that file is opened, and one that takes its place.
+    /// Options for opening that file or its replacement.
     pub options: Options,
-    /// What it is on.
+    /// The disk that holds it.
     pub disk: Arc<dyn Disk>,
-    /// The way to other nodes.
+    /// Links to other nodes.
     pub links: Links,
     nodes: Mutex<BTreeMap<u64, NodeId>>,
     /// Nodes with which there was a session: each may have a replica whose node is not known.
     met: Mutex<BTreeSet<NodeId>>,
-    /// Replicas that rows are on their way to.
+    /// Replicas with a snapshot in flight.
     carried: Mutex<BTreeSet<u64>>,
-    /// Rows that were brought lie beside this replica's, and the log has not decided about them yet.
+    /// A received snapshot is staged, and the log has not yet accepted or rejected it.
     brought: AtomicBool,
     damaged: AtomicBool,
     halted: AtomicBool,
     forked: AtomicBool,
-    /// Who should take part, as the replica was told last.
+    /// The desired membership that the replica last received.
     wanted: Mutex<MembersWanted>,
     /// The open file of its rows.
     tables: Mutex<Weak<Tables>>,
-    /// Whether the scrubber has found damage in that.
+    /// Whether the scrubber found corruption in the table file.
     rot: AtomicBool,
 }
 
 impl ReplicaHandle {
-    /// Of the replica `key.replica` of a partition.
+    /// Creates the handle of replica `key.replica`.
     pub fn new(
         (hub, partition): (HubId, PartitionId),
         key: GroupKey,
@@ -79,27 +79,27 @@ impl ReplicaHandle {
         }
     }
 
-    /// Where another replica is, as the catalog or a message of its own says.
+    /// Records another replica's node, learned from the catalog or from its messages.
     pub fn learn(&self, replica: u64, node: NodeId) {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).insert(replica, node);
     }
 
-    /// There is a session with a node.
+    /// Records a session with a node.
     pub fn meet(&self, node: NodeId) {
         self.met.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
     }
 
-    /// Where replicas were heard of, also those that are there no more.
+    /// The last known node of each replica, including removed ones.
     pub fn heard(&self) -> BTreeMap<u64, NodeId> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The replica has heard who should take part. Noted where that arrives: on its way it can be lost.
+    /// Records the desired membership on receipt, since it can be lost in transit.
     pub(in crate::partition) fn has_heard(&self, wanted: &MembersWanted) {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).clone_from(wanted);
     }
 
-    /// Whether this is what it has heard last.
+    /// Whether `wanted` is the last membership received.
     pub fn knows(&self, wanted: &MembersWanted) -> bool {
         *self.wanted.lock().unwrap_or_else(PoisonError::into_inner) == *wanted
     }
@@ -115,10 +115,10 @@ impl ReplicaHandle {
         nodes.iter().rev().find(|(_, at)| **at == node).map(|(replica, _)| *replica)
     }
 
-    /// A message to another replica; lost where there is no session with its node.
+    /// Sends to another replica, or drops the message if there is no session with its node.
     ///
-    /// After all nodes were down, nobody can ask the catalog where its own replicas are. So a message goes
-    /// to every node until the replica was heard; the others have no use for it.
+    /// After a full outage the catalog cannot be asked where its own replicas are. Messages are
+    /// therefore broadcast until the replica's node is known; other nodes ignore them.
     pub fn send(&self, to: u64, bytes: Bytes) {
         let nodes = match self.node_of(to) {
             Some(node) => BTreeSet::from([node]),
@@ -133,42 +133,42 @@ impl ReplicaHandle {
             bytes,
         };
         for node in nodes {
-            // Lost messages are the consensus' daily bread.
+            // Raft tolerates message loss.
             let _sent = self.links.send(node, Lane::Urgent, Kind::Raft(message.clone()));
         }
     }
 
-    /// Whether rows may be sent to a replica: none are on their way to it.
+    /// Starts a snapshot transfer. Returns `false` if one to that replica is in progress.
     pub fn begin_carrying(&self, to: u64) -> bool {
         self.carried.lock().unwrap_or_else(PoisonError::into_inner).insert(to)
     }
 
-    /// Rows are no longer on their way to a replica, whatever became of them.
+    /// Ends a snapshot transfer, whatever its outcome.
     pub fn end_carrying(&self, to: u64) {
         self.carried.lock().unwrap_or_else(PoisonError::into_inner).remove(&to);
     }
 
-    /// The replica has halted, and is counted among those.
+    /// Marks the replica as halted and counted in the halt metric.
     pub fn halted(&self) {
         self.halted.store(true, Ordering::Release);
     }
 
-    /// Whether that is so.
+    /// Whether the replica has halted.
     pub fn has_halted(&self) -> bool {
         self.halted.load(Ordering::Acquire)
     }
 
-    /// What the replica holds is damaged.
+    /// Marks the replica's data as corrupt.
     pub fn damaged(&self) {
         self.damaged.store(true, Ordering::Release);
     }
 
-    /// Whether that is so.
+    /// Whether the replica's data is marked as corrupt.
     pub fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Acquire)
     }
 
-    /// These are the replica's rows from now on.
+    /// Registers the replica's current tables.
     pub fn holds(&self, tables: &Arc<Tables>) {
         *self.tables.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(tables);
         self.scrubbed(false);
@@ -179,37 +179,38 @@ impl ReplicaHandle {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
 
-    /// The scrubber is through with them.
+    /// Records the result of a completed scrub.
     pub fn scrubbed(&self, has_rot: bool) {
         self.rot.store(has_rot, Ordering::Release);
     }
 
-    /// What it has found last. The replica itself knows nothing of it.
+    /// Whether the last scrub found corruption. The core is unaware of it.
     pub fn has_rot(&self) -> bool {
         self.rot.load(Ordering::Acquire)
     }
 
-    /// Rows lie beside this replica's from now on; `false`: others do already, or it has halted or forked.
+    /// Starts staging a snapshot. Returns `false` if one is already staged, or the replica has
+    /// halted or forked.
     pub fn begin_bringing(&self) -> bool {
         !self.has_halted() && !self.is_forked() && !self.brought.swap(true, Ordering::AcqRel)
     }
 
-    /// Whether it has what its leader has lost. Meanwhile no copy is begun for it, only to be thrown away.
+    /// Sets the fork flag, which prevents snapshot transfers that would only be discarded.
     pub fn set_forked(&self, is_forked: bool) {
         self.forked.store(is_forked, Ordering::Release);
     }
 
-    /// Whether that is so.
+    /// Whether the replica has entries that its leader has lost.
     pub fn is_forked(&self) -> bool {
         self.forked.load(Ordering::Acquire)
     }
 
-    /// They have taken the place of this replica's.
+    /// Records that the staged snapshot was installed.
     pub fn end_bringing(&self) {
         self.brought.store(false, Ordering::Release);
     }
 
-    /// They never came whole, or the log has no use for them. Their room may be the last of the disk.
+    /// Deletes an incomplete or rejected snapshot, which may occupy the last free disk space.
     pub fn discard_brought(&self) {
         if let Err(error) = snapshot::discard(&*self.disk, &self.path) {
             tracing::warn!(code = error.code(), %error, "failed to delete an unused snapshot; it remains until the next start");

@@ -1,13 +1,13 @@
-//! When this replica acts as its group's leader: it is established, its node may serve, and its disk works.
+//! Active leadership, which requires an established Raft leader, a valid node lease and a working
+//! disk.
 //!
 //! ```text
-//! established --(the node may serve)--> in office --(it may not any more, or another leads)--> not
+//! established --(node lease valid)--> active --(lease expired, or deposed)--> inactive
 //! ```
 //!
-//! A leader whose node may not serve leaves its office as if it were deposed, and takes it again by itself. What
-//! it had proposed may be committed meanwhile, and is applied as a follower does it. One whose disk is full or has
-//! stalled does so too, and says nothing more to the others: they elect another. Not here: who lets a node serve
-//! (`node::cluster::node_lease`).
+//! Without a node lease the leader suspends leadership as if deposed, and later resumes
+//! automatically. Its proposals may commit meanwhile, and are applied as on a follower. A leader
+//! with a full or stalled disk also suspends, and stops sending so that the others elect a new one.
 
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;
@@ -30,7 +30,8 @@ use crate::partition::mutants;
 pub const ASIDE_TICKS: u32 = 150;
 
 impl Partition {
-    /// To be called before anything that may let effects out, so that none leaves while the node may not serve.
+    /// Activates or suspends leadership. Call before releasing effects, so that none escapes
+    /// without a node lease.
     pub(in crate::partition) fn keep_office(
         &mut self,
         event: Option<&Event>,
@@ -45,7 +46,7 @@ impl Partition {
             }
             return Ok(());
         }
-        // What it had proposed in its last office stands in the log, and has to be applied first.
+        // Entries proposed before the suspension are in the log and must be applied first.
         let is_whole = || self.committed.index == self.group.last().index;
         if self.group.role() == Role::Established && is_whole() && self.may_act() {
             return self.take_office(self.group.term(), now, outputs);
@@ -53,13 +54,13 @@ impl Partition {
         Ok(())
     }
 
-    /// To be called where a batch ends: what it has decided on leaves now, and the process may have stood still
-    /// since. Without a lease those who wait are told what a leader's end tells them.
+    /// Rechecks the node lease at the end of a batch, because the process may have been paused.
+    /// Without a lease, callers get the same errors as on loss of leadership.
     pub(in crate::partition) fn withhold(&self, outputs: &mut Outputs) {
         if self.tuning.serving.lasts() || mutants::active("decided-before-it-stood-still") {
             return;
         }
-        // The rest stays in this process: offers are taken back when the office ends.
+        // The remaining effects are local: offers are withdrawn when leadership ends.
         outputs.perform.retain(|perform| {
             !matches!(
                 perform,
@@ -68,7 +69,7 @@ impl Partition {
         });
         for (_, settled) in &mut outputs.settled {
             match settled {
-                // It says itself how old it may be.
+                // A stale read reports its own age.
                 Settled::Answer(Ok(QueryResult::Here(_, as_of))) if as_of.whole != Whole::Now => {}
                 Settled::Reply(Ok(_)) | Settled::Answer(Ok(_)) => {
                     *settled = settled.given_up(&Unavailable::NotLeading);
@@ -88,7 +89,7 @@ impl Partition {
         if is_whole && self.may_act() { self.take_office(term, now, outputs) } else { Ok(()) }
     }
 
-    /// Whoever waits for an entry that is committed still hears what came of it.
+    /// Callers whose entries are committed still get their replies.
     pub(in crate::partition) fn on_deposed(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
         if self.leader.is_some() && !self.committing.is_empty() {
             self.commit_until(usize::MAX)?;
@@ -115,7 +116,7 @@ impl Partition {
             return Ok(());
         }
         self.aside_ticks = ASIDE_TICKS;
-        // The ticks of a group that dozes are slow.
+        // An idle group ticks slowly.
         self.feed(replication::Input::Stir)
     }
 
@@ -127,8 +128,8 @@ impl Partition {
         }
     }
 
-    /// What is in the log stays there and goes on once there is room. Where nobody else could lead, those who
-    /// wait are told now: a full disk may stay full for days.
+    /// Proposed entries stay in the log and proceed once there is space. If no other replica could
+    /// lead, callers are notified now, because a disk may stay full for days.
     pub(in crate::partition) fn on_disk_full(&mut self, full: bool, outputs: &mut Outputs) {
         self.room = if full { LogSpace::None } else { LogSpace::Enough };
         if self.gives_way() {
@@ -137,7 +138,7 @@ impl Partition {
         let Some(leader) = &mut self.leader else { return };
         match self.room {
             LogSpace::None => outputs.settled.extend(leader.give_up(&Unavailable::DiskFull)),
-            // What was refused meanwhile, and nobody waits for, is found again.
+            // Re-derive the background proposals that were refused meanwhile.
             LogSpace::Enough => leader.outstanding = Some(Cursor::default()),
         }
     }
@@ -149,15 +150,15 @@ impl Partition {
         let epoch = Epoch { lineage: self.lineage, lease: LeaseEpoch(meta.epoch.lease.0.max(1)), term };
         self.leader.insert(Leader::begin(epoch)).is_frozen =
             self.has_committed_freeze() && !mutants::active("new-leader-forgets-freeze");
-        // What it heard before may be older than what the last leader has done, and would undo that.
+        // The cached membership may predate the last leader's changes, and would undo them.
         self.wanted_members = None;
         outputs.perform.push(Perform::Leading(epoch));
         self.raise_first(Owner { epoch: epoch.lease, ..Owner::from(&meta) }, now, outputs)?;
         self.begin_feed(now, outputs)
     }
 
-    /// Couriers come later than the first start after a change of the settings may, or the first move of a lease,
-    /// which would never be told. Taking something away is left to them.
+    /// Configures the feed early: webhook senders may start after the first instance or lease move,
+    /// whose events would be lost. Removals are left to the senders.
     fn begin_feed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(mut wanted) = self.tuning.feed.clone() else { return Ok(()) };
         let standing = self.see(feed::standing)?;
@@ -179,7 +180,7 @@ impl Partition {
         self.propose(Request::Partition(Command::TellOfLease(begin)), None, now, outputs)
     }
 
-    /// Nothing is done any more for which one has to lead. What was not committed may never be.
+    /// Stops all leader work. Uncommitted entries may never commit.
     pub(in crate::partition) fn leave_office(&mut self, outputs: &mut Outputs) {
         let Some(leader) = self.leader.take() else { return };
         outputs.settled.extend(leader.end());

@@ -34,12 +34,13 @@ pub struct MembersWanted {
     pub replicas: BTreeSet<ReplicaId>,
     /// On whose nodes some of those are to be, though they are none of them; with who is to be there.
     pub in_the_way: BTreeMap<ReplicaId, ReplicaId>,
-    /// Whether there are others than the replica that is told, and its node hears none of theirs.
+    /// Whether the group has other members, none of whose nodes is reachable.
     pub are_unheard: bool,
 }
 
 impl MembersWanted {
-    /// What a placement wants of replica `own`, where replicas were heard of on these nodes.
+    /// The desired membership for replica `own`, given a placement and the replicas' last known
+    /// nodes.
     pub fn of(
         placement: &PlacementView,
         own: u64,
@@ -74,7 +75,7 @@ pub enum Pace {
 enum Step {
     /// All of these at once.
     Change(Vec<MemberChange>),
-    /// Somebody who stays has to lead.
+    /// Transfer leadership to a member that stays.
     HandOver(ReplicaId),
 }
 
@@ -84,7 +85,7 @@ struct LeaderView<'a> {
     members: &'a Membership,
     wanted: &'a MembersWanted,
     own: ReplicaId,
-    /// Not heard for long.
+    /// The unresponsive members.
     silent: BTreeSet<ReplicaId>,
     /// They lack little of the log, and were not asked in vain to lead.
     ready: BTreeSet<ReplicaId>,
@@ -96,15 +97,16 @@ impl Partition {
         self.wanted_members = (!wanted.replicas.is_empty()).then_some(wanted);
     }
 
-    /// Whether it listens for a leader and could hear none, so that this time does not count.
+    /// Whether it is waiting for a leader while none could reach it, so this time does not count.
     pub(in crate::partition) fn listens_in_vain(&self) -> bool {
         let are_unheard = || self.wanted_members.as_ref().is_some_and(|wanted| wanted.are_unheard);
         let is_deaf = || !self.tuning.serving.lasts() || are_unheard();
         self.group.listens() && is_deaf() && !mutants::active("only-voter-listens-to-nobody")
     }
 
-    /// Hands leadership to the first that can take it, of those first that were heard lately and not asked in vain:
-    /// while it waits for one, nothing is accepted. Whoever does not lead has nothing to hand over.
+    /// Transfers leadership to the first eligible target. Recently responsive targets without a
+    /// failed transfer come first, because proposals are refused during the transfer. Does nothing
+    /// on a follower.
     pub(in crate::partition) fn on_hand_over(&mut self, to: &[u64]) -> Result<(), Halt> {
         let mut heirs: Vec<_> = to.iter().copied().map(ReplicaId).filter(|_| self.leader.is_some()).collect();
         heirs.sort_by_key(|heir| (!self.group.has_heard(*heir), self.was_asked_in_vain(*heir)));
@@ -145,7 +147,7 @@ impl Partition {
         }
     }
 
-    /// Gives back room that was for more work than there is.
+    /// Frees unused buffer capacity.
     pub fn shrink(&mut self) {
         if let Some(leader) = &mut self.leader {
             leader.shrink();
@@ -172,7 +174,7 @@ impl Partition {
             members.members().into_iter().partition(|member| self.group.is_silent(*member));
         ready.retain(|member| self.group.has_caught_up(*member) && !self.was_asked_in_vain(*member));
         let mut steps = LeaderView { members, wanted, own, silent, ready }.steps();
-        // It will be heard in a moment, or be silent.
+        // The target will soon respond or count as unresponsive.
         steps.retain(|step| !matches!(step, Step::HandOver(heir) if !self.group.has_heard(*heir)));
         self.take_first(steps)
     }
@@ -200,7 +202,7 @@ impl Partition {
 impl LeaderView<'_> {
     /// What to try, the best first.
     fn steps(&self) -> Vec<Step> {
-        // Whoever leads ends a change that is under way.
+        // The leader completes a joint change in progress.
         if self.members.is_joint() {
             return Vec::new();
         }
@@ -292,7 +294,7 @@ impl LeaderView<'_> {
         match (&learners[..], &leaving[..]) {
             // In one change. Four voters in between would need three, and two of them may be at one site.
             ([new], [old]) if *old != self.own => vec![exchange(*old, *new)],
-            // The leader is likely to be nearest to whoever takes its place, so it sends the rows before.
+            // The leader is probably nearest to its replacement, so it sends the snapshot first.
             ([new], [_]) if has_heir && !self.ready.contains(new) => Vec::new(),
             ([_], [_]) if has_heir => self.hand_overs(),
             ([_, ..], _) => promotions(&learners, self.members.voters.len()),

@@ -16,16 +16,16 @@ use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// Between two attempts, while the replica here loses or takes leadership.
+/// Retry delay while the local replica gains or loses leadership.
 const AGAIN: Duration = Duration::from_millis(100);
-/// How long that may take.
+/// Timeout for those retries.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     static LOOKING: Arc<StaleReads>;
 }
 
-/// See the file's header.
+/// The scope of one request's stale reads, with their age limit and results.
 #[derive(Debug)]
 pub struct StaleReads {
     clock: Arc<dyn Clock>,
@@ -40,14 +40,14 @@ struct Inner {
     refused: Option<StaleReadError>,
 }
 
-/// What somebody was shown.
+/// The staleness of the data that a request read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StaleRead {
-    /// How far the rows were.
+    /// The position of the rows.
     pub as_of: AsOf,
-    /// For how long they can have lacked something; `None`: nobody knows.
+    /// An upper bound on their staleness, if known.
     pub age: Option<Duration>,
-    /// Partitions that were passed over, because there is no replica of them here.
+    /// Partitions skipped for lack of a local replica.
     pub missing: Vec<PartitionId>,
 }
 
@@ -57,20 +57,20 @@ impl StaleRead {
     }
 }
 
-/// Why somebody was shown nothing.
+/// Why a stale read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StaleReadError {
-    /// There is nothing to look at.
+    /// This node has no rows of the partition.
     #[error("this node has no replica of partition {0}")]
     NoReplica(PartitionId),
     /// It is older than the caller allows.
     #[error("the staleness of this node's replica of partition {partition} is {}; the limit is {allowed:?}", shown(.age.as_ref()))]
     TooOld {
-        /// Of what.
+        /// The partition that was read.
         partition: PartitionId,
-        /// How old; `None`: nobody knows.
+        /// Its staleness, if known.
         age: Option<Duration>,
-        /// How old it might have been.
+        /// The caller's limit.
         allowed: Duration,
     },
 }
@@ -80,13 +80,13 @@ fn shown(age: Option<&Duration>) -> String {
 }
 
 impl StaleReads {
-    /// Answers of any age, or at most of this one.
+    /// Accepts results up to `age_max` old, or of any age if `None`.
     pub fn new(clock: Arc<dyn Clock>, age_max: Option<Duration>) -> Self {
         Self { clock, age_max, inside: Mutex::default() }
     }
 
-    /// Does something whose questions are answered by this node's replicas; the oldest that was seen, if any
-    /// was. Where something could not be shown, that counts and not what came of the rest.
+    /// Runs a future with its queries served locally, and reports the stalest read, if any. A
+    /// failed stale read overrides the future's result.
     pub async fn around<T>(
         self,
         does: impl Future<Output = T>,
@@ -100,12 +100,12 @@ impl StaleReads {
         }
     }
 
-    /// Whoever looks in this task.
+    /// The current task's scope, if any.
     pub(crate) fn now() -> Option<Arc<Self>> {
         LOOKING.try_with(Arc::clone).ok()
     }
 
-    /// What is done goes on without these partitions.
+    /// Records partitions that the request skips.
     pub(crate) fn lacks(&self, missing: Vec<PartitionId>) {
         self.lock().missing = missing;
     }
@@ -114,7 +114,7 @@ impl StaleReads {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the replica of a partition that is here, while one is.
+    /// Queries the partition's local replica, for as long as one exists.
     pub(crate) async fn ask(
         &self,
         (partition, here): (PartitionId, impl Fn() -> Option<Address>),
@@ -131,7 +131,7 @@ impl StaleReads {
             address.question(Box::new(Query::Here(Box::new(question.clone()))), waiting);
             match told.await.unwrap_or(Err(Unavailable::NotLeading)) {
                 Ok(QueryResult::Here(answer, as_of)) => return self.see(as_of).map(|()| *answer),
-                // It led when it was asked, and leads no more.
+                // The replica lost leadership during the query.
                 Err(Unavailable::NotLeading) if self.since(begun) < PATIENCE => {
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -151,9 +151,9 @@ impl StaleReads {
 
     fn see(&self, as_of: AsOf) -> Result<(), Unavailable> {
         let age = match as_of.whole {
-            // No read is more current, however long it has taken.
+            // A linearizable read has age zero, however long it took.
             Whole::Now => Some(Duration::ZERO),
-            // Ages are told in milliseconds, and this one must not pass for that.
+            // Ages are reported in milliseconds; a stale read must not round to zero.
             Whole::At(at) => Some(self.since(at).max(Duration::from_millis(1))),
             Whole::Unknown => None,
         };

@@ -39,7 +39,7 @@ pub struct Tuning {
     /// How durable the cause of an activity must be before it may run. Nothing else is ever released
     /// before it is committed.
     pub activities: Durability,
-    /// Bytes of large texts that go ahead of one delivery; those of one message always may.
+    /// Bytes of large payloads that go ahead of one delivery; those of one message always may.
     pub provided_max: usize,
     /// Which texts are large.
     pub apart: Apart,

@@ -15,12 +15,12 @@ use crate::observe::pulse::Pulse;
 use crate::partition::address::Delivery;
 use crate::partition::mailbox::Mailbox;
 
-/// More mail than this is worth a thread.
+/// Larger batches go to the runner thread.
 const LITTLE: usize = 4;
-/// How often a task steps in before it goes on with what is its own.
+/// Maximum inline rounds before a task returns to its own work.
 const STEPS_MAX: u32 = 16;
 
-/// See the file's header. Clones are the same tray.
+/// A cloneable handle that queues messages for a runner or runs it inline.
 #[derive(Debug, Clone, Default)]
 pub struct RunnerHandle(Arc<Inner>);
 
@@ -28,7 +28,7 @@ pub struct RunnerHandle(Arc<Inner>);
 struct Inner {
     mail: Mailbox<Delivery>,
     runner: Mutex<Option<Manned>>,
-    /// Of whoever has the runner.
+    /// The liveness signal of the thread that holds the runner.
     pulse: Pulse,
 }
 
@@ -40,18 +40,18 @@ struct Manned {
 }
 
 thread_local! {
-    /// Trays that this thread has brought mail to and told nobody; `None`: it tells at once.
+    /// Runners whose wake-up this thread has deferred. `None` outside a batch.
     static BROUGHT: RefCell<Option<Vec<RunnerHandle>>> = const { RefCell::new(None) };
 }
 
 impl RunnerHandle {
-    /// The tray of a runner, whose thread is to call [`RunnerHandle::run`].
+    /// Wraps a runner, whose thread must call [`RunnerHandle::run`].
     pub fn new(runner: Runner) -> Self {
         let manned = Manned { runner, sleeps_until: None };
         Self(Arc::new(Inner { runner: Mutex::new(Some(manned)), ..Inner::default() }))
     }
 
-    /// What waits to be dealt with.
+    /// The pending messages.
     pub fn mail(&self) -> &Mailbox<Delivery> {
         &self.0.mail
     }
@@ -60,7 +60,8 @@ impl RunnerHandle {
         &self.0.pulse
     }
 
-    /// Brings something. It is dealt with soon, or when the [`BatchGuard`] of this thread ends.
+    /// Queues a message. If this thread has a [`BatchGuard`], the wake-up is deferred until it
+    /// ends.
     pub fn post(&self, delivery: Delivery) {
         self.0.mail.put(delivery);
         let is_noted = BROUGHT.with_borrow_mut(|brought| {
@@ -92,7 +93,7 @@ impl RunnerHandle {
         }
     }
 
-    /// Does the runner's work for once, if nobody else does and there is little of it.
+    /// Runs one round inline, if the runner is idle and the batch is small.
     fn step_in(&self) -> bool {
         let waiting = self.0.mail.len();
         if waiting == 0 || waiting > LITTLE {
@@ -101,7 +102,7 @@ impl RunnerHandle {
         let mut runner = match self.0.runner.try_lock() {
             Ok(runner) => runner,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            // Whoever has it looks for more when he is done.
+            // The current holder rechecks the mailbox when it finishes.
             Err(TryLockError::WouldBlock) => return false,
         };
         let Some(manned) = runner.as_mut().filter(|manned| !manned.runner.is_due()) else { return false };
@@ -122,33 +123,33 @@ impl RunnerHandle {
     }
 }
 
-/// A panic in `work` ends the process, on whichever thread: what it has changed half must serve nobody. Other nodes
-/// take over, and whoever starts it again finds everything in the log.
+/// Aborts the process if `work` panics, on any thread, so that half-updated state is never served.
+/// Other nodes take over, and a restart recovers from the log.
 pub(crate) fn or_abort<T>(work: impl FnOnce() -> T) -> T {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| std::process::abort())
 }
 
-/// While it lasts, mail from this thread wakes nobody: what a task has to say is dealt with together.
+/// Defers this thread's runner wake-ups, so that a task's messages are processed as one batch.
 #[derive(Debug)]
 pub struct BatchGuard {
     steps_left: u32,
 }
 
 impl BatchGuard {
-    /// Begins. One at a time on a thread.
+    /// Starts a batch. Batches must not nest on a thread.
     pub fn begin() -> Self {
         BROUGHT.set(Some(Vec::new()));
         Self { steps_left: STEPS_MAX }
     }
 
-    /// Its task does no runner's work, which may wait for the disk: it has other nodes to serve.
+    /// Disables inline execution, which may block on the disk, for a task that serves other nodes.
     #[must_use]
     pub fn hands_off(mut self) -> Self {
         self.steps_left = 0;
         self
     }
 
-    /// Sees to what was brought so far. True: some of it has been dealt with already, so there may be answers.
+    /// Flushes the batch. Returns `true` if some of it ran inline, so replies may be ready.
     pub fn settle(&mut self) -> bool {
         let brought = BROUGHT.with_borrow_mut(|brought| brought.as_mut().map(std::mem::take));
         let mut has_acted = false;
@@ -178,7 +179,7 @@ mod tests {
     use super::*;
     use crate::partition::clock::AgreedTime;
 
-    /// Something that is answered when it is dealt with.
+    /// A message that is acknowledged when processed.
     fn release() -> (Delivery, oneshot::Receiver<()>) {
         let (done, released) = oneshot::channel();
         (Delivery::Release { slot: 1, done }, released)
@@ -201,7 +202,7 @@ mod tests {
         assert!(!gathering.settle(), "there was nothing more");
     }
 
-    /// It panics once somebody says so.
+    /// Panics once its flag is set.
     #[derive(Debug, Default)]
     struct Fragile(std::sync::atomic::AtomicBool);
 

@@ -10,7 +10,7 @@ use crate::partition::executor::{EffectExecutor, Trouble};
 use crate::partition::messages::{Event, Outcome, Outputs, QueryResult, Settled, Ticket, Unavailable};
 use crate::partition::replica::Pace;
 
-/// Room for outputs that is kept between batches; a larger batch's is given back.
+/// Output buffer capacity retained between batches.
 const OUTPUTS_KEPT: usize = 1_024;
 
 #[derive(Debug)]
@@ -19,21 +19,21 @@ pub(super) enum Waiter {
     Answer(Waiting<QueryResult>),
 }
 
-/// Whose rows a replica has.
+/// Whether a replica has a staged snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rows {
-    /// Its own.
+    /// It has only its own rows.
     Own,
-    /// Its own; and another replica's are here, about which the log has not decided.
+    /// A received snapshot awaits the log's decision.
     Brought,
 }
 
-/// What a partition waits for where nothing comes.
+/// A partition's timer requirements.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Waits {
     /// When it wants to be woken.
     pub(super) wake_at: Option<Timestamp>,
-    /// How fast time has to pass for it.
+    /// The tick rate that it needs.
     pub(super) pace: Pace,
 }
 
@@ -42,11 +42,11 @@ pub(super) struct Waits {
 pub(super) enum Company {
     /// None, and nothing else waits for this thread: it may write its records itself.
     Idle,
-    /// None.
+    /// No others, but the thread has more work.
     Alone,
     /// Its records go to the log with theirs, see [`HostedReplica::follow_up`]: one sync for the round.
     Few,
-    /// And so does what it says to other replicas, in few writes: mostly it is that it is there.
+    /// Its Raft messages, mostly heartbeats, are also batched into few writes.
     Many,
 }
 
@@ -59,9 +59,9 @@ pub(super) struct HostedReplica {
     next_ticket: u64,
     pub(super) waits: Waits,
     rows: Rows,
-    /// Which of them stand, as it was told last.
+    /// Which conditions were last reported as active.
     troubles: [bool; Trouble::ALL.len()],
-    /// Somebody waits for records that were not given to the log yet.
+    /// Urgent records have not been submitted to the WAL yet.
     is_urgent: bool,
 }
 
@@ -87,7 +87,7 @@ impl HostedReplica {
         ticket
     }
 
-    /// Gives the partition an event for which nobody waits.
+    /// Delivers an event that needs no reply.
     pub(super) fn hear(&mut self, event: Event, now: Timestamp) {
         if let Event::Brought { .. } = event {
             self.rows = Rows::Brought;
@@ -97,9 +97,9 @@ impl HostedReplica {
         self.partition.step(event, now, &mut self.outputs);
     }
 
-    /// Ends a batch. Records of a partition that is alone leave first, so that the disk works while effects are
-    /// performed; or it writes them by itself, after the effects. True: they are durable, and what follows from that is
-    /// to be settled too.
+    /// Ends a batch. A partition that settles alone either submits its records first, overlapping
+    /// the write with its effects, or writes inline after the effects. Returns `true` if the
+    /// records are durable and it must settle again.
     pub(super) fn settle(&mut self, now: Timestamp, company: Company) -> bool {
         let Self { partition, outside, outputs, waiters, .. } = self;
         partition.settle(now, outputs);
@@ -135,7 +135,7 @@ impl HostedReplica {
                 (Some(_) | None, Settled::Reply(_) | Settled::Answer(_)) => {}
             }
         }
-        // One of several that nobody uses needs none.
+        // An idle replica of a replicated group needs none.
         let is_idle = self.waits.pace == Pace::Slow;
         let kept = if is_idle { 0 } else { OUTPUTS_KEPT };
         outputs.perform.shrink_to(kept);
@@ -151,7 +151,7 @@ impl HostedReplica {
         true
     }
 
-    /// Lets go of what waited for the end of the round.
+    /// Flushes the outputs deferred to the end of the round.
     pub(super) fn follow_up(&mut self) {
         if std::mem::take(&mut self.is_urgent) {
             self.outside.hand_over();
@@ -161,7 +161,7 @@ impl HostedReplica {
         }
     }
 
-    /// What is still waiting learns that nobody leads here any more.
+    /// Notifies pending callers that this replica no longer leads.
     pub(super) fn leave(mut self) {
         if self.outside.gather(std::iter::empty(), true) {
             self.outside.hand_over();

@@ -22,7 +22,7 @@ use super::mailbox::Mailbox;
 use super::messages::{Event, Query, Unavailable};
 use super::replica::Pace;
 
-/// One tick of the groups' clock: a leader is heard of every two, and missed after ten to twenty.
+/// The Raft tick. Heartbeats are sent every two ticks, and the election timeout is ten to twenty.
 const TICK: Duration = Duration::from_millis(100);
 /// The same for groups that nobody uses. Where a leader is lost and its node is not, they miss it so much later.
 const SLOW_TICK: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub struct Runner {
     /// When the next tick of the groups' clock is due, while any group needs it, and that of the slow clock.
     tick_at: Option<Timestamp>,
     slow_tick_at: Option<Timestamp>,
-    /// Room for what is taken from the tray.
+    /// A reusable buffer for draining the mailbox.
     deliveries: Vec<Delivery>,
     /// What earlier rounds had no time for.
     left_over: Slices<MailFlow, Delivery>,
@@ -149,8 +149,8 @@ impl Runner {
         at.filter(|at| *at > now).or_else(|| is_needed().then(|| now.plus(after)))
     }
 
-    /// One tick for each replica that is one of several. After a pause there is one tick, not many: a
-    /// process that stood still should not believe that others were silent.
+    /// Ticks each replica of a replicated group. A pause yields one tick, not many, so that it does
+    /// not cause false timeouts.
     fn tick(&mut self, pace: Pace, now: Timestamp) -> Vec<u64> {
         let (at, mut ticked) = (self.clock.monotonic(), Vec::new());
         for (slot, resident) in &mut self.residents {
@@ -162,7 +162,7 @@ impl Runner {
         ticked
     }
 
-    /// All times for which somebody waits were of another clock.
+    /// Handles a clock correction, which invalidates all deadlines.
     fn time_is_set(&mut self, now: Timestamp) -> Vec<u64> {
         (self.wake_at, self.tick_at, self.slow_tick_at) = (None, None, None);
         for resident in self.residents.values_mut() {
@@ -194,7 +194,7 @@ impl Runner {
                 if let Some(resident) = residents.remove(&slot) {
                     resident.leave();
                 }
-                // Whoever asked may have stopped waiting.
+                // The caller may have stopped waiting.
                 let _gone = done.send(());
                 None
             }

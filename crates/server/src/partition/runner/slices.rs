@@ -82,7 +82,7 @@ impl<F: Ord + Copy, M> Slices<F, M> {
             self.had = had;
             if waiting.get().is_empty() {
                 waiting.remove();
-                // Else flows that come anew for each round would be the first for ever.
+                // Otherwise flows that reappear in each round would always go first.
                 self.had += took;
             } else {
                 self.next.insert((had + took, flow));

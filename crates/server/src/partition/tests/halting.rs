@@ -5,7 +5,7 @@ use crate::node::cluster::snapshots::SnapshotTransfers;
 use crate::node::cluster::{ReplicaRegistry, SpaceShortages};
 use crate::partition::jobs::SnapshotJob;
 
-/// Who is told what when this meets a history that has rotted.
+/// The replies when `event` hits a corrupt history.
 fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);

@@ -17,7 +17,7 @@ fn a_new_leader_changes_no_members_by_what_it_heard_before() {
     let wanted = MembersWanted { replicas: [1, 2, 3].map(ReplicaId).into(), ..MembersWanted::default() };
     solo.feed(Event::Wanted(wanted.clone()));
     assert_eq!(has(&solo), [true, false], "the second step is for the next tick");
-    // It leaves its office, and takes it again.
+    // Suspend and resume leadership.
     solo.feed(Event::TimeSet);
     solo.feed(Event::Ticked(Duration::ZERO));
     assert_eq!(has(&solo), [true, false]);
@@ -34,7 +34,7 @@ fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() 
             assert_eq!(solo.ask(command), Reply::Done);
         }
         solo.partition.tuning.feed = Some(wanted.clone());
-        // It leaves its office, and takes it again.
+        // Suspend and resume leadership.
         solo.feed(Event::TimeSet);
         solo.feed(Event::Ticked(Duration::ZERO));
         let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
@@ -60,7 +60,7 @@ fn a_new_subscription_begins_before_the_first_request_and_ends_no_other() {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.ask(Command::ConfigureFeed(before));
         solo.partition.tuning.feed = Some(feed(10, &["new"]));
-        // It leaves its office, and takes it again.
+        // Suspend and resume leadership.
         solo.feed(Event::TimeSet);
         solo.feed(Event::Ticked(Duration::ZERO));
         let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");

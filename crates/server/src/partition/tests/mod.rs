@@ -79,7 +79,7 @@ impl Solo {
             Wal::open(Arc::clone(&disk), Path::new("/data/log"), storage::log::Options::small())
                 .expect("a log");
         let tables = Arc::new(
-            // Nothing is cached, so that rot is met where it is.
+            // Disable caching, so that reads hit the corruption.
             Tables::open(
                 disk,
                 Path::new(TABLES),
@@ -408,7 +408,7 @@ fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
     assert_eq!(outside.metrics.partitions.halted.get(), 1);
 }
 
-/// The outside of a partition of no hub, reached at `tray`.
+/// An executor for a partition without a hub, on runner `tray`.
 fn outside(tray: &RunnerHandle) -> EffectExecutor {
     let disk: Arc<dyn platform::Disk> = Arc::new(SimDisk::new(1));
     let place = (HubId(1), PartitionId(0));

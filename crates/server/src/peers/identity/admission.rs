@@ -71,10 +71,10 @@ pub(super) struct Answer {
     pub cluster: Vec<u8>,
     #[prost(uint64, tag = "4")]
     pub node: u64,
-    /// PEM.
+    /// The node's certificate, in PEM format.
     #[prost(string, tag = "5")]
     pub certificate: String,
-    /// PEM.
+    /// The CA certificate, in PEM format.
     #[prost(string, tag = "6")]
     pub ca: String,
     /// Where the others are.

@@ -19,11 +19,11 @@ use crate::violation::{Violation, require};
 
 const TOLD_IN: PartitionId = PartitionId(0);
 
-/// See the file's header.
+/// Checks MovesAreToldOnce.
 pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
     let (mut told, mut epoch) = (BTreeSet::new(), 0);
     for event in events.iter().filter_map(|event| event.lease.as_ref()) {
-        // A site that keeps the lease may go and come back often. That it is back has no time of its own.
+        // An owner site may fail and recover repeatedly. Its recovery event has no timestamp.
         let is_of_move = event.what() != Lifecycle::Unowned && event.at.is_some();
         let is_new = !is_of_move || told.insert((event.epoch, event.what));
         require(is_new && event.epoch >= epoch, "MovesAreToldOnce", || {
@@ -35,17 +35,17 @@ pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
 }
 
 impl World {
-    /// Somebody asks how far the feed is.
+    /// Step 1: reads the feed's lease cursor.
     pub(super) fn look_for_news(&mut self) {
         self.errand_question(TOLD_IN, Query::Feed, Call::Feed);
     }
 
-    /// Then where the lease is.
+    /// Step 2: reads the lease.
     pub(super) fn ask_for_news(&mut self, after: Option<LeasePlace>) {
         self.errand_question(CATALOG, Query::Lease { hub: HUB }, Call::Lease(after));
     }
 
-    /// Then, if it is further, how it came there.
+    /// Step 3: reads its receipts, if it has advanced.
     pub(super) fn ask_for_receipts(&mut self, after: Option<LeasePlace>, leases: Vec<Lease>) {
         if let Some(lease) = leases.into_iter().find(|lease| news_of_lease(lease, &[], after).is_some()) {
             let call = Call::Changes(after, Box::new(lease));
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// And tells the feed, which may have heard it by then.
+    /// Step 4: proposes the events, which the feed may already have.
     pub(super) fn tell_news(&mut self, after: Option<LeasePlace>, lease: &Lease, changes: &[LeaseChange]) {
         let Some((upto, events)) = news_of_lease(lease, changes, after) else { return };
         if !events.is_empty() {

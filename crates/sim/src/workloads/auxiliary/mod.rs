@@ -1,11 +1,12 @@
-//! Errands: what is asked of partitions and the catalog beside orchestrations, in rounds, by people who ask nothing
-//! again. What they ask comes late, twice, and to whoever believes to lead.
+//! Auxiliary workloads on partitions and the catalog, sent in rounds without retries. Requests may
+//! be delayed, duplicated or sent to a stale leader.
 //!
-//! - `singletons`: programs contend for one; `retention`: ended instances are purged by their age
-//! - `reports`: a watcher says how the cluster is; `lease_events`: the feed is told what became of the hub's lease
-//! - `upgrade`: nodes are of older editions at first
+//! - `singletons`: contention for a singleton; `retention`: purging by age
+//! - `reports`: health reports; `lease_events`: publishing lease events
+//! - `upgrade`: nodes start at older cluster versions
 //!
-//! Each has few seeds, and draws of its own: all other runs are as without it. What must hold of one is in its file.
+//! Each runs on few seeds and has its own random stream, so other runs are unaffected. Each file
+//! states its invariant.
 
 mod lease_events;
 mod reports;
@@ -28,16 +29,17 @@ use crate::cluster::process::Setup;
 use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
 use crate::violation::Violation;
 
-/// One of so many seeds has each of them. In a whole cluster those that leave 1 have none: their catalog is halted.
+/// Each workload runs on one seed in this many. Cluster seeds with remainder 1 have none, because
+/// their catalog is halted.
 const SEEDS: u64 = 11;
-/// For how long there are rounds.
+/// How long the workloads run.
 const LASTS: Micros = 3_000 * MS;
-/// Between two of them, at most.
+/// Maximum interval between rounds.
 const EVERY: Micros = 140 * MS;
-/// How late something comes at most.
+/// Maximum request delay.
 const LATE: Micros = 400 * MS;
 
-/// See the file's header.
+/// The kinds of auxiliary workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AuxiliaryOp {
     Singletons,
@@ -60,7 +62,7 @@ impl AuxiliaryOp {
     }
 }
 
-/// What is waited for, and what was known when it was asked.
+/// A pending call, with the state known when it was issued.
 #[derive(Debug, Clone)]
 enum Call {
     Singleton,
@@ -69,19 +71,19 @@ enum Call {
     Purge,
     /// One of those that are purged by their age.
     Instance,
-    /// To take the report of this number.
+    /// Submits the report with this number.
     Report(u64),
-    /// Reports, when that of this number was taken.
+    /// Reads the reports, after the one with this number was accepted.
     Reports(u64),
-    /// How far the feed was told of the lease.
+    /// Reads the feed's lease cursor.
     Feed,
-    /// The lease, since the feed was there.
+    /// Reads the lease, given that cursor.
     Lease(Option<LeasePlace>),
-    /// And its receipts.
+    /// Reads the lease's receipts.
     Changes(Option<LeasePlace>, Box<Lease>),
 }
 
-/// The errands of a run.
+/// The state of a run's auxiliary workloads.
 #[derive(Debug)]
 pub struct AuxiliaryWorkloads {
     drawn: &'static [AuxiliaryOp],
@@ -93,12 +95,12 @@ pub struct AuxiliaryWorkloads {
     holders: singletons::Holders,
     /// The number of the newest report that the catalog is known to have taken.
     noted: u64,
-    /// What all nodes know.
+    /// The cluster version.
     edition: u32,
 }
 
 impl AuxiliaryWorkloads {
-    /// Those of a seed.
+    /// Selects the workloads for a seed.
     pub fn new(setup: &Setup) -> Self {
         Self {
             drawn: AuxiliaryOp::of(setup),
@@ -112,7 +114,7 @@ impl AuxiliaryWorkloads {
         }
     }
 
-    /// Higher each time.
+    /// Returns an increasing number.
     fn number(&mut self) -> u64 {
         self.next += 1;
         self.next
@@ -130,7 +132,7 @@ impl AuxiliaryWorkloads {
 }
 
 impl World {
-    /// Lets them begin, on some seeds.
+    /// Starts the seed's auxiliary workloads, if any.
     pub(crate) fn begin_errands(&mut self) {
         if !self.errands.drawn.is_empty() {
             self.errands.until = self.now + LASTS;
@@ -155,7 +157,7 @@ impl World {
         self.queue.push(self.now + 1 + self.errands.random.below(EVERY), SimEvent::Errands);
     }
 
-    /// Lets things happen until the last of them has arrived.
+    /// Runs until the last auxiliary request has arrived.
     pub(crate) fn end_errands(&mut self) -> Result<(), Violation> {
         let over = self.errands.until + LATE;
         if !self.errands.drawn.is_empty() && self.now < over {
@@ -164,7 +166,8 @@ impl World {
         Ok(())
     }
 
-    /// When something arrives, and at which of those that believe to lead. Of a thousand, `late` are.
+    /// Picks an arrival time and a current or stale leader. `late` requests per thousand are
+    /// delayed.
     fn errand_way(&self, partition: PartitionId, late: u64) -> Option<(Micros, usize)> {
         let (_, to) = self.errands.one_of(&self.leaders(partition))?;
         let random = &self.errands.random;
@@ -187,7 +190,7 @@ impl World {
         }
     }
 
-    /// Somebody hears what became of a call.
+    /// Handles a call's outcome.
     pub(crate) fn errand_heard(&mut self, call: u64, settled: Settled) -> Result<(), Violation> {
         let goes_on = self.now < self.errands.until;
         let Some(call) = self.errands.calls.remove(&call).filter(|_| goes_on) else { return Ok(()) };
@@ -226,7 +229,7 @@ impl World {
         Ok(())
     }
 
-    /// What they have left in the feeds, as the leaders have them.
+    /// Checks the workloads' events in the leaders' feeds.
     pub(crate) fn look_at_errands(&self) -> Result<(), Violation> {
         let look: fn(&[LifecycleEvent]) -> Result<(), Violation> = match self.errands.drawn {
             drawn if drawn.contains(&AuxiliaryOp::Retention) => retention::look_at_feed,

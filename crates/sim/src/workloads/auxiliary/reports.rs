@@ -11,14 +11,14 @@ use crate::cluster::World;
 use crate::cluster::process::CATALOG;
 use crate::violation::{Violation, require};
 
-/// These are shown to somebody who asked when the report of number `noted` was taken.
+/// Checks a read issued after report `noted` was accepted.
 pub(super) fn look_at(shown: &[Report], noted: u64) -> Result<(), Violation> {
     let number = shown.first().map_or(0, |report| report.sequence);
     require(number >= noted, "ReportsNeverGoBack", || format!("report {number} is shown after {noted}"))
 }
 
 impl World {
-    /// The watcher says something, and somebody looks what it has said.
+    /// Submits a report and reads the reports back.
     pub(super) fn report(&mut self) {
         self.errand_question(CATALOG, Query::Reports, Call::Reports(self.errands.noted));
         let (source, property) = ("watcher".to_owned(), "links".to_owned());

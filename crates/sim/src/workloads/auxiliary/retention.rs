@@ -27,14 +27,14 @@ const OLD: &[(&str, &str)] = &[("old-quick", "a1"), ("old-slow", "t400 a1"), ("o
 const FRAIL: (&str, &str) = ("old-frail", "r");
 /// For how long they are kept.
 const KEEP: Duration = Duration::from_secs(1);
-/// And all others: for longer than any clock is wrong.
+/// Retention of all other instances, longer than any clock error.
 const KEEP_OTHERS: Duration = Duration::from_secs(24 * 60 * 60);
 
 fn program_of(instance: &str) -> Option<&'static str> {
     OLD.iter().find(|(id, _)| *id == instance).map(|(_, program)| *program)
 }
 
-/// See the file's header.
+/// Checks OnlyTheOldGo.
 pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
     for (id, _) in OLD {
         let own: Vec<_> = events.iter().filter(|event| event.instance == *id).collect();
@@ -52,7 +52,7 @@ pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Nothing of a purge, or of what had the id before, changes what an orchestration comes to.
+/// Checks that neither a purge nor an earlier instance with the same id affected the result.
 pub(super) fn look_at_end(view: &InstanceView) -> Result<(), Violation> {
     let id = view.instance.as_str();
     let expected = program::expected(program_of(id).unwrap_or_default(), &BTreeMap::new());
@@ -66,7 +66,7 @@ pub(super) fn look_at_end(view: &InstanceView) -> Result<(), Violation> {
 }
 
 impl World {
-    /// An id is begun, unless it is in use, looked at, or purged whatever it is; and a partition is asked what is due.
+    /// Starts, reads or blindly purges an id, and queries a partition for expired instances.
     pub(super) fn look_for_old(&mut self) {
         let Some((id, program)) = self.errands.one_of(OLD) else { return };
         let Ok(instance) = InstanceId::parse(id) else { return };
@@ -97,7 +97,7 @@ impl World {
         self.errand_question(partition, question, Call::Ended);
     }
 
-    /// These were found to be due. Which comes first is open: the purge, or somebody who wants one to run again.
+    /// Purges expired instances, racing with requests to run them again.
     pub(super) fn purge_old(&mut self, ended: &[Finished]) {
         let (old, others): (Vec<_>, Vec<_>) =
             ended.iter().map(|it| &it.instance).partition(|id| program_of(id.as_str()).is_some());

@@ -18,14 +18,14 @@ use crate::violation::{Violation, require};
 
 const NAME: &str = "cron";
 const HELD_IN: PartitionId = PartitionId(0);
-/// Programs that want it at one time.
+/// The number of concurrent contenders.
 const CONTENDERS: u64 = 3;
 
-/// Who was seen to hold it, by number, and who has let it go.
+/// Observed holders, by fencing token, and releases.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     seen: BTreeMap<u64, Singleton>,
-    /// Programs below this number have let it go, and ended.
+    /// Programs below this number have released the singleton and ended.
     gone: u64,
 }
 
@@ -55,7 +55,7 @@ fn program(number: u64) -> String {
 }
 
 impl World {
-    /// A program wants it for a second, or the oldest one ends; somebody looks who has it.
+    /// A program acquires the singleton for a second, or the oldest ends; then the holder is read.
     pub(super) fn contend(&mut self) {
         let (random, gone) = (&self.errands.random, &mut self.errands.holders.gone);
         let ends = random.chance(150);

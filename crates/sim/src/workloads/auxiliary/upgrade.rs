@@ -30,7 +30,7 @@ fn since(command: &Command) -> u32 {
 }
 
 impl Setup {
-    /// What a process that starts takes all nodes to know.
+    /// The cluster version that a starting process assumes.
     pub fn first_edition(&self) -> Agreed {
         if AuxiliaryOp::of(self).contains(&AuxiliaryOp::Upgrade) {
             Agreed::not_yet()
@@ -41,7 +41,7 @@ impl Setup {
 }
 
 impl World {
-    /// The upgrade goes on, and a client that knows nothing of it purges by a filter.
+    /// Advances the upgrade while a client purges by filter.
     pub(super) fn upgrade(&mut self) {
         let errands = &mut self.errands;
         if errands.edition < EDITION && errands.random.chance(80) {
@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// These are for a replica's log.
+    /// Checks EntriesAreKnown on a replica's log outputs.
     pub(crate) fn look_at_editions(&self, outputs: &[LogOutput]) -> Result<(), Violation> {
         let edition = self.errands.edition;
         if edition == EDITION {

@@ -20,8 +20,8 @@ use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_opera
 use crate::partition::state::entities::{AnsweredBatch, Entity};
 use crate::rows::Loaded;
 
-/// The edition from which on an entity's start may replace a finished instance. The sender alone asks: once it knows
-/// of the edition, so does every node that may have the receiver.
+/// The first edition in which an entity's start may replace a finished instance. The sender alone
+/// asks: once it knows of the edition, so does every node that may have the receiver.
 const REPLACING_SINCE: u32 = 4;
 
 pub(in crate::partition::apply) fn complete(
@@ -166,9 +166,9 @@ fn fail_calls_ahead(state: &mut State, entity: &mut Entity) -> Loaded<bool> {
     Ok(callers.len() >= limits::CASCADE_ROWS_MAX)
 }
 
-/// Fails a page of the calls that wait for a stuck entity. What nobody waits for goes, in its order,
-/// to the end of what is ahead, which comes before all that still waits. A lock request cannot fail,
-/// so it ends the sifting unless it was cancelled: whoever waits behind it waits for its holder.
+/// Fails a page of a stuck entity's pending calls. Signals move, in order, to the end of the
+/// `ahead` queue. A lock request cannot fail, so unless cancelled it stops the scan: later items
+/// wait for its holder.
 fn sift(state: &mut State, entity: &mut Entity) -> Loaded<()> {
     entity.row.sifting = fail_calls_ahead(state, entity)?;
     if entity.row.sifting || entity.row.lock.is_some() {

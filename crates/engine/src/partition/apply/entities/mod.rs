@@ -40,8 +40,8 @@ enum Arrival {
     NoRoom,
 }
 
-/// An operation of an orchestration or an entity arrives. Nobody could be told that a signal found
-/// no room, so it is always kept; a call's author is told, and goes on.
+/// Receives an operation from an orchestration or entity. On a full mailbox a call fails, but a
+/// signal is kept, because its sender cannot be notified.
 pub(super) fn receive(state: &mut State, operation: &EntityOperation) -> Loaded<()> {
     let caller = caller_of(&operation.event);
     let Some(caller) = caller else { return arrive(state, operation, u32::MAX).map(|_| ()) };

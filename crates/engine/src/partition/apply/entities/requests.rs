@@ -1,6 +1,4 @@
-//! Clients signal entities, delete their state, and put right what nobody else can.
-//!
-//! Not here: reading (`view::entities`).
+//! Client requests to signal an entity, delete its state or repair it manually.
 
 use crate::limits;
 use crate::partition::apply::entities::{Arrival, arrive};

@@ -1,8 +1,8 @@
-//! A failed instance tries its failed steps again: a client asks, or its rewound parent does.
+//! Rewinds a failed instance, at the request of a client or of its rewound parent.
 //!
-//! Not here: what of the history stays (`unfail`). The instance goes on as a new execution with the
-//! history that stays, so every answer to the old one is stale. Its next turn brings no event: the
-//! replay alone asks for what was taken out. Workers are not told, since some of them throw.
+//! The instance continues as a new execution with the history that `unfail` retains, so all results
+//! for the old execution are stale. The next turn has no new event: replay alone reschedules the
+//! removed steps. Workers receive no rewind event, because some SDKs throw on it.
 
 mod retries;
 pub(super) mod unfail;
@@ -26,7 +26,7 @@ use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
-/// The edition from which on a rewind that is in doubt leaves a failure in.
+/// First edition in which a rewind keeps an ambiguous failure.
 const CAUTIOUS_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &Rewind) -> Loaded<Reply> {
@@ -169,7 +169,8 @@ fn await_child(
 pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     let start = &message.start;
     let child = state.instance_named(&start.instance)?;
-    // Nobody of this name: it is created. Somebody else's: its parent is told.
+    // A missing child is created. If the id belongs to an unrelated instance, the parent is
+    // notified.
     let Some(mut child) = child.filter(|child| is_asked_for(child, &start.parent)) else {
         return receive_messages::start_child(state, start);
     };

@@ -49,7 +49,7 @@ impl Turn {
     }
 }
 
-/// See the file's header.
+/// Matches a history's failures with their retries.
 pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     let turn_of = |at: usize| reading.turns.partition_point(|begins| *begins <= at).saturating_sub(1);
     let mut turns: BTreeMap<usize, Turn> = BTreeMap::new();

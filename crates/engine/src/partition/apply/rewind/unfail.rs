@@ -22,7 +22,7 @@ const QUOTED_CHARS: usize = 100;
 /// A history as people see it.
 pub(super) type History = Vec<(Audience, HistoryEvent)>;
 
-/// See the file's header.
+/// The part of a failed history that a rewind retains.
 #[derive(Debug)]
 pub(super) struct RewoundHistory {
     pub(super) history: History,
@@ -30,8 +30,9 @@ pub(super) struct RewoundHistory {
     pub(super) awaited: BTreeMap<usize, SubOrchestrationInstanceCreated>,
 }
 
-/// Whether the failures go that the orchestration has passed: it met them in silence, and asked for more in a later turn.
-/// One that stays wrongly costs another rewind. One that goes although it was caught spoils the history for good.
+/// Whether to remove failures that caused no action although the orchestration continued in a later
+/// turn. Wrongly keeping one costs another rewind; removing a caught one corrupts the history
+/// permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passed {
     /// Where its own failure quotes one of them, and none of those that go in any case; but not those that had come
@@ -200,7 +201,7 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
     Some(found)
 }
 
-/// See the file's header. `Err`: it cannot be rewound.
+/// Removes the unhandled failures from a history. Returns `Err` if it cannot be rewound.
 pub(super) fn unfail(
     history: History,
     children: &[ChildRow],

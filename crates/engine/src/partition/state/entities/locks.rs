@@ -18,8 +18,8 @@ use crate::partition::state::queue::Look;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
-/// The edition from which on further pages of cancelled requests are left to entries of their own, however many
-/// messages for the entity one entry has.
+/// The first edition in which further pages of cancelled requests are left to entries of their own,
+/// however many messages for the entity one entry has.
 const ONE_PAGE_SINCE: u32 = 4;
 
 /// A lock that is held.

@@ -53,7 +53,7 @@ pub(crate) struct EntityRow {
     /// Bytes of the state, which is in a row of its own; absent: it has none.
     #[prost(uint32, optional, tag = "10")]
     pub(crate) state_bytes: Option<u32>,
-    /// Why no worker can take its batch; held until somebody resumes it.
+    /// Why no worker can take its batch; held until it is resumed.
     #[prost(string, optional, tag = "11")]
     pub(crate) stuck: Option<String>,
     /// Cancelled lock requests at the head are still to be passed over.

@@ -107,7 +107,7 @@ impl Table {
 }
 
 impl Matcher {
-    /// The invariants of the file's header, and that nothing is left over anywhere.
+    /// Checks the matcher's invariants, and that no state has leaked.
     fn check(&self) {
         self.lanes.check();
         assert_eq!(self.by_work.len(), self.items.len());
