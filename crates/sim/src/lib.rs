@@ -1,15 +1,15 @@
 //! Deterministic simulation of Outlast: one seed, one run, one thread.
 //!
-//! - [`cluster`]: the world; [`control`]: what its nodes do about the catalog
+//! - [`cluster`]: the simulated world; [`control`]: its control plane
 //! - `backup`: archivers, retention and restores around two worlds
-//! - [`faults`], [`workloads`]: what happens in it
-//! - [`program`], [`workers`]: the orchestrations and those who run them
-//! - [`checkers`], [`violation`]: what must hold; [`models`]: rules that runs are compared with
-//! - [`trace`], [`marks`]: what happened, and which rare situations came up
-//! - [`mutants`]: bugs put in on purpose, to see whether they are found
+//! - [`faults`], [`workloads`]: its inputs
+//! - [`program`], [`workers`]: orchestrations and their workers
+//! - [`checkers`], [`violation`]: invariants; [`models`]: reference models
+//! - [`trace`], [`marks`]: the event trace and coverage marks
+//! - [`mutants`]: seeded bugs that the checkers must find
 //!
-//! Not here: the machines themselves. Engine, log, tables, groups and partition cores are the
-//! real ones; only threads, disks, clocks, networks and people are played.
+//! The engine, WAL, tables, Raft groups and partition cores are the
+//! real ones; only threads, disks, clocks, networks and users are modelled.
 
 mod backup;
 pub mod checkers;

@@ -1,4 +1,4 @@
-//! What must hold whatever goes wrong, one file each.
+//! Invariant checkers, and where each invariant is checked.
 //!
 //! | invariant                | file           |
 //! |--------------------------|----------------|
@@ -74,7 +74,7 @@
 //!
 //! The invariants of backup runs are in [`backup::Violation`].
 //!
-//! Not here: the runs. A checker is told what happened, reports, and changes nothing.
+//! A checker observes events and reports violations. It never affects the run.
 
 pub mod ahead;
 pub mod backup;
