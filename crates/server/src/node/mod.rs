@@ -67,7 +67,7 @@ use crate::transport::links::FrameHandler;
 /// Requests that may wait inside one hub or the catalog.
 const ADMITTED_MAX: usize = 65_536;
 
-/// See the file's header.
+/// A running node, with its storage, threads, catalog and open hubs.
 #[derive(Debug)]
 pub struct Node {
     config: Config,
@@ -91,10 +91,10 @@ pub struct Node {
     unarchived: Budget,
     backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
-    /// Memory of large texts on their way to partitions.
+    /// Memory of large payloads on their way to partitions.
     uploads: uploads::UploadBudget,
     queued: Arc<Queued>,
-    /// What the node log held of groups that are not opened yet.
+    /// What the WAL held of groups that are not opened yet.
     recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
     catalog: Member,
     catalog_admission: Admission,
@@ -134,7 +134,8 @@ impl Node {
             error: std::io::Error::other(error),
         })??;
         let node = Arc::new(node);
-        // In a cluster the catalog may be elsewhere: hubs open when it is heard (`cluster::reconciler`).
+        // In a cluster the catalog may be elsewhere: hubs open when it is reachable
+        // (`cluster::reconciler`).
         if !node.is_one_of_several() {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
             node.gateway().agreed().hear(layout.charter.edition());
@@ -160,7 +161,7 @@ impl Node {
         *self.ready.borrow()
     }
 
-    /// Whether somebody waits for an answer of a partition.
+    /// Whether any request to a partition is pending.
     pub fn busy(&self) -> bool {
         self.open_hub_list().iter().any(|hub| hub.admission.inside() > 0)
             || self.catalog_admission.inside() > 0

@@ -187,7 +187,7 @@ impl Partition {
         self.load_meta()
     }
 
-    /// Every row, entries that are only proposed included: for whoever checks all of them at once.
+    /// Every row, including uncommitted changes, for invariant checks.
     pub fn whole(&self) -> Result<WorkingSet, Halt> {
         let (from, to) = (Bytes::new(), Bytes::from_static(&[u8::MAX; 64]));
         let range = Range { from: Key::from_bytes(from), to: Key::from_bytes(to), limit: usize::MAX };

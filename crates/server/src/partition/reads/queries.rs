@@ -24,74 +24,75 @@ use crate::partition::replica::freshness::AsOf;
 /// A read. Answered from proposed state, but only once all it saw is committed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Query {
-    /// This, of the replica that is asked, whether or not it leads.
+    /// Runs the query on the local replica, leader or not.
     Here(Box<Query>),
-    /// This, unless its answer has more than so many [bytes](QueryResult::bytes): then `Unavailable::TooLarge` says how many.
+    /// Limits the result's [bytes](QueryResult::bytes). Above the limit, `Unavailable::TooLarge`
+    /// reports the size.
     Within(usize, Box<Query>),
     /// One instance.
     Instance {
-        /// Which.
+        /// The instance to read.
         instance: InstanceId,
         /// With input, output and custom status.
         with_values: bool,
     },
     /// A page of instances, ordered by id.
     Instances {
-        /// Which.
+        /// Selects the instances.
         filter: InstancesFilter,
-        /// Beyond this id.
+        /// Start after this id.
         after: Option<InstanceId>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// A page of an instance's history.
     History {
-        /// Which.
+        /// The instance to read.
         instance: InstanceId,
-        /// Beyond this many events.
+        /// Number of events to skip.
         after: u64,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// A page of an instance's children. From edition 4 on.
     Children {
-        /// Whose.
+        /// The parent instance.
         instance: InstanceId,
-        /// Beyond that of this step.
+        /// Start after the child of this step.
         after: Option<Parent>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// Instances that ended within a span of time, ordered by (time, id).
     Finished {
-        /// From the first, before the second.
+        /// A half-open range of end times.
         span: Range<Timestamp>,
-        /// Beyond this one.
+        /// Start after this end time and id.
         after: Option<(Timestamp, InstanceId)>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// One entity.
     Entity {
-        /// Which.
+        /// The entity to read.
         entity: EntityId,
         /// With its state.
         with_state: bool,
     },
     /// A page of entities, ordered by id.
     Entities {
-        /// Which.
+        /// Selects the entities.
         filter: EntitiesFilter,
-        /// Beyond this id.
+        /// Start after this id.
         after: Option<EntityId>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
-    /// Locked entities, ordered by id, with those who wait for them.
+    /// Locked entities and their waiters, ordered by id.
     Locks {
-        /// Beyond this id.
+        /// Start after this id.
         after: Option<EntityId>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// Instances by status.
@@ -103,39 +104,39 @@ pub enum Query {
     },
     /// A page of schedules, ordered by name.
     Schedules {
-        /// Beyond this name.
+        /// Start after this name.
         after: Option<String>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// Schedules in order of their next ticks, without their texts.
     DueSchedules {
-        /// Beyond this tick and name.
+        /// Start after this tick and name.
         after: Option<(Timestamp, String)>,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
-    /// How far the feed of lifecycle events is.
+    /// The status of the lifecycle event feed.
     Feed,
-    /// A page of it.
+    /// A page of lifecycle events.
     FeedEvents {
-        /// Beyond this number.
+        /// Start after this number.
         after: u64,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
-    /// A page of what could not be delivered.
+    /// A page of dead letters.
     FeedLetters {
-        /// To whom.
+        /// The subscription's name.
         subscription: String,
-        /// Beyond this number.
+        /// Start after this number.
         after: u64,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
-    /// Who takes part in the partition's group.
+    /// The Raft group's membership.
     Members,
-    /// What the partition would find at another site.
+    /// Whether workers at another site could run the partition's work.
     Fitness(WorkerCoverage),
     /// Who holds a singleton.
     Singleton {
@@ -150,34 +151,34 @@ pub enum Query {
     Nodes,
     /// Where the replicas of a hub's partitions are to be.
     Placements {
-        /// Whose; 0: the catalog's own.
+        /// The hub's id; 0 for the catalog.
         hub: HubId,
-        /// Its name, where that is known: then it need not be looked for among all.
+        /// The hub's name, if known, which avoids a scan.
         name: Option<String>,
     },
     /// Which site owns each of the catalog's hubs.
     Leases,
     /// Which site owns one hub. It is answered as [`Query::Leases`] is: by an older node with all of them.
     Lease {
-        /// Which.
+        /// The task hub's id.
         hub: HubId,
     },
     /// The newest changes of a hub's lease.
     LeaseChanges {
-        /// Whose.
+        /// The task hub's id.
         hub: HubId,
     },
-    /// Deeds that wait for a second person. From edition 2 on.
+    /// Operations awaiting two-person approval. Needs edition 2.
     Approvals,
-    /// The catalog: what is reported of health.
+    /// The catalog's health reports.
     Reports,
-    /// Who may come in, of the catalog.
+    /// The catalog's credentials.
     Credentials,
     /// A page of the audit log, of the catalog.
     Deeds {
-        /// Beyond this number.
+        /// Start after this number.
         after: u64,
-        /// At most so many.
+        /// Maximum page size.
         limit: usize,
     },
     /// A partition's freezes and archive progress. From edition 5 on.
@@ -194,7 +195,7 @@ pub enum Query {
 }
 
 impl Query {
-    /// The same [within](Self::Within) so many bytes, if it is one whose answer can have any.
+    /// Wraps the query in [`Self::Within`] if its result can contain user data.
     pub fn within(self, bytes_max: usize) -> Self {
         match self {
             Self::Instance { .. }
@@ -208,7 +209,7 @@ impl Query {
         }
     }
 
-    /// How many [bytes](QueryResult::bytes) whoever asks has room for, if that is said.
+    /// The caller's limit on the result's [bytes](QueryResult::bytes), if any.
     pub fn bytes_max(&self) -> Option<usize> {
         match self {
             Self::Here(question) => question.bytes_max(),
@@ -218,10 +219,10 @@ impl Query {
     }
 }
 
-/// What a [`Query`] is answered with.
+/// The result of a [`Query`].
 #[derive(Debug, Clone)]
 pub enum QueryResult {
-    /// To [`Query::Here`], and how far the rows were.
+    /// To [`Query::Here`], with the position of the rows read.
     Here(Box<QueryResult>, AsOf),
     /// To [`Query::Instance`].
     Instance(Option<Box<InstanceView>>),
@@ -251,18 +252,17 @@ pub enum QueryResult {
     FeedEvents(Vec<LifecycleEvent>),
     /// To [`Query::FeedLetters`].
     FeedLetters(Vec<DeadLetter>),
-    /// To [`Query::Members`], as of the last change that counts on the leader, after a restart too.
+    /// To [`Query::Members`], as of the last change that would survive a restart of the leader.
     Members(replication::Membership, ReplicationProgress),
     /// To [`Query::Fitness`].
     Fitness(WorkerCoverage),
-    /// To [`Query::Singleton`]; `None`: nobody.
+    /// To [`Query::Singleton`]; `None` if it is free.
     Singleton(Option<Singleton>),
     /// To [`Query::Meta`].
     Meta(Meta),
     /// To [`Query::Hubs`].
     Hubs(Vec<catalog::HubView>),
-    /// To [`Query::Nodes`]: what holds for all of them, and each in order of their numbers; removed ones are
-    /// not among them.
+    /// To [`Query::Nodes`]: the cluster settings, and the current nodes in id order.
     Nodes(catalog::ClusterSettings, Vec<catalog::NodeView>),
     /// To [`Query::Credentials`], in order of their names.
     Credentials(Vec<catalog::CredentialView>),
@@ -287,7 +287,7 @@ pub enum QueryResult {
 }
 
 impl QueryResult {
-    /// Bytes of what users have put into it: values, events, tags and failures. All else is short.
+    /// Bytes of user data: values, events, tags and failures. The other fields are small.
     pub fn bytes(&self) -> usize {
         let of_schedule = |schedule: &ScheduleView| schedule.spec.encoded_len();
         match self {
