@@ -25,7 +25,7 @@ pub const REQUEST_ID_IGNORED: &str = "request-id-ignored";
 pub const START_NOT_KNOWN_AGAIN: &str = "start-not-known-again";
 /// A subscription is taken to have all events once it has some.
 pub const FEED_ACKNOWLEDGED_WHOLLY: &str = "feed-acknowledged-wholly";
-/// An event that nobody could deliver is forgotten instead of kept.
+/// An undeliverable event is dropped instead of dead-lettered.
 pub const LETTER_FORGOTTEN: &str = "letter-forgotten";
 /// A rewound instance waits for tasks that were open when it failed and were abandoned then.
 pub const REWIND_KEEPS_OPEN_TASKS: &str = "rewind-keeps-open-tasks";
@@ -36,7 +36,7 @@ pub const RECURSION_STOPS_AT_CHILDREN: &str = "recursion-stops-at-children";
 /// A purge by age counts from when an instance was created, not from its last end.
 pub const AGE_FROM_THE_START: &str = "age-from-the-start";
 
-/// Children of an execution that went on as new are nobody's any more.
+/// Continue-as-new loses track of the execution's children.
 pub const EARLIER_CHILDREN_FORGOTTEN: &str = "earlier-children-forgotten";
 
 /// An entity batch's answer is applied although another was before.
@@ -72,7 +72,7 @@ pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
 pub const OVERTAKEN_REPORT_COUNTS: &str = "overtaken-report-counts";
 /// A replica is taken from a drained node without another in its place.
 pub const DRAINED_WITHOUT_ANOTHER: &str = "drained-without-another";
-/// Nodes are replaced although half of them are silent.
+/// Nodes are replaced although half of them are unresponsive.
 pub const HALF_REPLACED: &str = "half-replaced";
 /// A replica is placed on an unresponsive node.
 pub const SILENT_CHOSEN: &str = "silent-chosen";
@@ -86,7 +86,7 @@ pub const LEASE_EPOCH_FALLS: &str = "lease-epoch-falls";
 pub const LEASE_OF_TWO_OWNERS: &str = "lease-of-two-owners";
 /// A partition takes another app for the epoch that it has.
 pub const LEASE_OF_TWO_APPS: &str = "lease-of-two-apps";
-/// What the feed has of a lease already is told once more.
+/// A lease event is appended to the feed twice.
 pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
 /// Another program gets a singleton whose holder's time is not over.
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";

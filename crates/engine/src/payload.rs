@@ -33,7 +33,7 @@ impl PayloadHash {
 /// What stands in place of a large payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
-    /// Which content.
+    /// The content hash.
     pub hash: PayloadHash,
     /// How many bytes it has.
     pub bytes: u32,

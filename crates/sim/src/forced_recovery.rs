@@ -52,7 +52,7 @@ pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// As `outlast doctor --end-doubt` does, after which the machine loses power.
+/// As `outlast doctor --force-end-recovery` does, after which the machine loses power.
 fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
     for node in 0..world.nodes.len() {
         let mut residents = world.nodes[node].process.iter().flat_map(|process| &process.residents);

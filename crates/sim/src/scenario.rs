@@ -214,7 +214,7 @@ fn timer_is_due_in_a_hand_over(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// LostLeaderIsMissed: where nobody uses a partition, its leader's end is noticed as soon as anywhere.
+/// LostLeaderIsMissed: an idle partition detects a lost leader as quickly as a busy one.
 fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let dozes = |world: &World| {

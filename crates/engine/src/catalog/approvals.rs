@@ -18,7 +18,7 @@ use crate::time::Timestamp;
 
 /// What is done outside the catalog and cannot be undone, or takes away what keeps two sites apart.
 const GRAVE: [&str; 3] = ["purge", "force-lease", "let-every-site-work"];
-/// Seconds until nobody may do what was asked for.
+/// Seconds until an approval request expires.
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
 /// Maximum pending approvals.
 const APPROVALS_MAX: usize = 100;
@@ -60,7 +60,7 @@ pub struct Approval {
     /// Until when it may be done.
     #[prost(message, required, tag = "6")]
     pub expires: Moment,
-    /// Who has approved it; empty: nobody yet.
+    /// The approver; empty if not yet approved.
     #[prost(string, tag = "7")]
     pub approved_by: String,
 }

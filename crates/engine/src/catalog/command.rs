@@ -25,7 +25,7 @@ pub struct Entry {
     /// When the leader proposed it.
     #[prost(message, required, tag = "1")]
     pub at: Moment,
-    /// What is asked.
+    /// The command to apply.
     #[prost(
         oneof = "Command",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62"
@@ -39,7 +39,7 @@ pub enum Command {
     /// Create a hub.
     #[prost(message, tag = "10")]
     CreateHub(CreateHub),
-    /// Delete a hub: nobody can use it, and for a while it can be brought back.
+    /// Delete a hub, making it unusable until it is undeleted.
     #[prost(message, tag = "11")]
     DeleteHub(DeleteHub),
     /// Bring a deleted hub back.
@@ -75,7 +75,7 @@ pub enum Command {
     /// Proposes or approves a failback.
     #[prost(message, tag = "22")]
     NoteReturn(NoteReturn),
-    /// Add to a receipt whose writes nobody knows the outcome of.
+    /// Add writes with an unknown outcome to a receipt.
     #[prost(message, tag = "23")]
     RecordUnknownWrites(RecordUnknownWrites),
     /// Creates a credential.
@@ -158,7 +158,7 @@ pub struct CreateHub {
     /// Where the replicas are, for each partition in order. None at all: one on node 1 for each.
     #[prost(message, repeated, tag = "8")]
     pub placements: Vec<Placed>,
-    /// The site that owns it at first; absent: that of node 1, for as long as nobody moves it.
+    /// The initial owner site; node 1's if absent.
     #[prost(string, optional, tag = "9")]
     pub owner: Option<String>,
     /// What its operators want of its lease; with an owner. From edition 2 on.
@@ -215,7 +215,7 @@ pub struct UndeleteHub {
     /// Its name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Sites that it is kept from, as all other hubs are: a deleted one is told of no drain. From edition 4 on.
+    /// Sites drained for all other hubs, since a deleted hub misses drains. Needs edition 4.
     #[prost(string, repeated, tag = "2")]
     pub drained: Vec<String>,
 }
@@ -275,7 +275,7 @@ pub enum NodeState {
 /// Gives a node no more replicas, or takes that back.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetNodeState {
-    /// Which node.
+    /// The node's number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// Not [`NodeState::Removed`]: that is [`RemoveNode`].
@@ -290,7 +290,7 @@ pub struct SetNodeState {
 /// Takes a node out of the cluster permanently.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveNode {
-    /// Which node.
+    /// The node's number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
@@ -301,7 +301,7 @@ pub struct PlaceReplicas {
     /// Whose partition; 0: the catalog's own.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// Which partition.
+    /// The partition's number within its hub.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// The version of the placement that this was decided on.

@@ -156,7 +156,7 @@ impl fmt::Display for SetReplication {
 /// Says how many replicas a node may hold.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SetNodeCapacity {
-    /// Which node.
+    /// The node's number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// Replicas, the catalog's included; absent: any number.

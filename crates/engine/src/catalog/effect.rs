@@ -27,7 +27,7 @@ pub enum Effect {
 /// All effects of one entry, in order.
 pub type Effects = Vec<Effect>;
 
-/// What an entry's author is told.
+/// The reply to an entry's proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "the catalog answers seldom, and keeps replies as bytes")]
 pub enum Reply {
@@ -95,7 +95,7 @@ pub enum Refusal {
     SiteUnknown = 19,
     /// The site is drained for this hub.
     SiteDrained = 20,
-    /// Nobody has proposed that the hub goes back, or too long ago.
+    /// No failback was proposed, or the proposal has expired.
     ReturnNotProposed = 21,
     /// Some nodes do not know the command yet.
     NodesOlder = 23,
@@ -228,19 +228,19 @@ pub struct NodeView {
     pub state: NodeState,
     /// When it joined.
     pub joined: Timestamp,
-    /// Of hubs' partitions it keeps the log alone.
+    /// Whether it stores only the log of hub partitions.
     pub witness: bool,
     /// How many replicas it may hold; `None`: any number.
     pub capacity: Option<u32>,
 }
 
 impl NodeView {
-    /// How many more replicas it may get while it holds so many.
+    /// Its spare capacity while it holds `held` replicas.
     pub fn room(&self, held: u32) -> u32 {
         self.capacity.unwrap_or(u32::MAX).saturating_sub(held)
     }
 
-    /// Whether so many replicas are more than it may hold.
+    /// Whether `held` replicas exceed its capacity.
     pub fn is_over_capacity(&self, held: u32) -> bool {
         self.capacity.is_some_and(|capacity| held > capacity)
     }
@@ -251,7 +251,7 @@ impl NodeView {
 pub struct PlacementView {
     /// Whose partition; 0: the catalog's own.
     pub hub: HubId,
-    /// Which partition.
+    /// The partition's number within its hub.
     pub partition: PartitionId,
     /// The replicas that the group was created with, by number. They never change.
     pub first: Vec<u64>,
@@ -273,7 +273,7 @@ pub struct ReplicaView {
 }
 
 impl ReplicaView {
-    /// Whether it is a witness: it votes, keeps the log alone, and never leads.
+    /// Whether it is a witness: it votes, stores only the log, and never leads.
     pub fn is_witness(&self) -> bool {
         self.replica >= WITNESSES_FROM
     }

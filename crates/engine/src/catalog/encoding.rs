@@ -14,7 +14,7 @@ use crate::catalog::{
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::partition::command::Moment;
 
-/// What an entry's author is told.
+/// The encoded reply to an entry's proposer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireReply {
     #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 30")]

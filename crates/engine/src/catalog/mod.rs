@@ -187,7 +187,7 @@ impl State<'_> {
             Command::CreateCredential(command) => self.create_credential(command),
             Command::RemoveCredential(command) => self.remove_credential(&command.name),
             Command::Audited(audited) => self.audited(audited),
-            // By itself it does nothing: the audit log is written where there is a name.
+            // Has an effect only inside `Audited`, which writes the audit event.
             Command::RecordAuditEvent(_) => Ok(Reply::Noted),
             Command::RaiseEdition(command) => self.raise_edition(command),
             Command::ApplyPlan(plan) => self.apply_plan(plan),
@@ -196,7 +196,7 @@ impl State<'_> {
             Command::SetBackup(command) => self.set_backup(command),
             Command::BeginRestore(job) => self.begin_restore(job),
             Command::UpdateRestore(update) => self.update_restore(update),
-            // Nobody approves without a name.
+            // An approval needs an actor.
             Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),
         }
     }

@@ -19,7 +19,7 @@ use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet
 /// Nodes that are kept in mind of those which a partition left.
 const LEFT_MAX: usize = 2;
 
-/// Whether a hub may ask for so many replicas and such a survival; 0: as many as is usual.
+/// Whether the replica counts and survival level are valid. 0 selects the default.
 pub(super) fn is_wish(survive: i32, target: u32, min: u32) -> bool {
     let or = |said, default| if said == 0 { default } else { said };
     let target = or(target, REPLICAS_TARGET);

@@ -78,7 +78,7 @@ pub struct EntityOperationFailed {
 /// Locks on entities were asked for.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityLockRequested {
-    /// Which critical section.
+    /// The critical section's id.
     #[prost(string, tag = "1")]
     pub critical_section_id: String,
     /// Entities to lock, sorted.
@@ -95,7 +95,7 @@ pub struct EntityLockRequested {
 /// All locks are held.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityLockGranted {
-    /// Which critical section.
+    /// The critical section's id.
     #[prost(string, tag = "1")]
     pub critical_section_id: String,
 }
@@ -103,7 +103,7 @@ pub struct EntityLockGranted {
 /// A lock was given back.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityUnlockSent {
-    /// Which critical section.
+    /// The critical section's id.
     #[prost(string, tag = "1")]
     pub critical_section_id: String,
     /// The asking orchestration.

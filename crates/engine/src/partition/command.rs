@@ -34,7 +34,7 @@ pub struct Entry {
     /// The edition that all nodes knew then, by whose rules it is applied forever; 0: one before 4.
     #[prost(uint32, tag = "2")]
     pub edition: u32,
-    /// What is asked.
+    /// The command to apply.
     #[prost(
         oneof = "Command",
         tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96"

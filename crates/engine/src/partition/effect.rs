@@ -11,7 +11,7 @@ use crate::time::Timestamp;
 /// When an effect may be performed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
-    /// As soon as the cause is proposed: nobody outside this leader can tell.
+    /// As soon as the cause is proposed, because the effect is not externally visible.
     Proposed,
     /// Once the cause is committed: a person or another system can see it.
     Committed,
@@ -141,7 +141,7 @@ impl Effect {
     }
 }
 
-/// What an entry's author is told.
+/// The reply to an entry's proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// Done, and this entry did it.

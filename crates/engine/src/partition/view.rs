@@ -227,7 +227,7 @@ pub struct Meta {
 /// A large payload that is stored out of line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PayloadView {
-    /// Which content.
+    /// The content hash.
     pub hash: PayloadHash,
     /// Bytes of the whole.
     pub bytes: u32,

@@ -263,7 +263,7 @@ impl WorkingSet {
         Some(digest.wrapping_sub(old_digest))
     }
 
-    /// Hardly anybody asks for a row that was removed; who does loads it again.
+    /// Removed rows are rarely read, and are reloaded if they are.
     fn remove(&mut self, key: &Key) -> Option<u64> {
         let Entry::Occupied(place) = self.cells.entry(key.clone()) else { return None };
         let cell = place.get().value.is_some().then(|| place.remove())?;

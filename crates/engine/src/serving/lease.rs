@@ -74,7 +74,7 @@ impl Lease {
         if !news.is_empty() && !mutants::active(mutants::NODE_LEASE_BEFORE_ITS_NEWS) {
             return Heard::News(news);
         }
-        // Nobody was asked in the future, whatever is said.
+        // Ignore a grant that claims a request time in the future.
         if self.seeds.contains(&seed) && asked <= now {
             let from = if mutants::active(mutants::NODE_LEASE_FROM_THE_ANSWER) { now } else { asked };
             let margin =

@@ -48,7 +48,7 @@ impl Seed {
         Grant { length: self.length, lineages }
     }
 
-    /// A group stands on a new history. To be kept before anybody is told what [`Self::is_over`] says.
+    /// Records a group's new lineage. Persist it before reporting [`Self::is_over`].
     pub fn raise(&mut self, group: Group, lineage: Lineage, now: Duration) {
         if self.lineages.count(group, lineage) && !self.lineages.knows(group, lineage) {
             self.lineages.raise(group, lineage);

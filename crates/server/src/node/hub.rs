@@ -60,7 +60,7 @@ pub struct Hub {
 /// Of the filters of all workers of a hub at one node: enough for 10,000 that name 100 functions each.
 pub(super) const FILTERS_BYTES_MAX: usize = 128 << 20;
 
-/// A write whose outcome nobody knows if this is dropped as it is: also when its caller's deadline ends the call.
+/// A write whose outcome is unknown if this guard is dropped, including by the caller's deadline.
 struct Open<'a> {
     hub: &'a Hub,
     instance: &'a InstanceId,
@@ -131,7 +131,7 @@ impl Hub {
         metrics.events_handed_out.inner().store(counts.events_new, Ordering::Relaxed);
     }
 
-    /// Sets the gauges of a hub that is deleted: nothing of it waits for anybody.
+    /// Resets the gauges of a deleted hub.
     pub(super) fn measure_closed(&self) {
         let it = self.metrics();
         let waiting = [&it.turns_waiting, &it.activities_waiting, &it.batches_waiting];
@@ -171,7 +171,7 @@ impl Hub {
         &self.links.strangers
     }
 
-    /// Writes whose outcome nobody knows, until a receipt has them.
+    /// Writes with an unknown outcome that no receipt records yet.
     pub fn unsettled(&self) -> &UnknownWrites {
         &self.unsettled
     }
@@ -383,8 +383,8 @@ impl Hub {
         (0..self.partitions()).map(PartitionId)
     }
 
-    /// The partitions that something about all of them asks: who looks at what is here is shown those that are, and
-    /// told which are not.
+    /// The partitions that a hub-wide query reads. A stale read uses the local ones and reports the
+    /// rest as missing.
     pub fn partitions_shown(&self) -> Vec<PartitionId> {
         let all = self.partition_ids();
         let Some(looking) = StaleReads::now() else { return all.collect() };

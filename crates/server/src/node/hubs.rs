@@ -600,8 +600,8 @@ impl Node {
         hub
     }
 
-    /// Nobody reaches the hub any more. Its partitions stay with their runners, so that bringing it
-    /// back needs nothing; without workers nothing is done, and after a restart they stay closed.
+    /// Makes the hub unreachable. Its partitions stay with their runners, idle without workers, so
+    /// undeleting is cheap. After a restart they stay closed.
     pub(super) async fn close_hub(&self, id: HubId) {
         let _changing = self.changing_hubs.lock().await;
         self.close_now(id);
@@ -619,8 +619,8 @@ impl Node {
     }
 }
 
-/// Does it to its end, also when who asked for it goes away: on a node alone nobody else would close what the
-/// catalog has deleted.
+/// Runs to completion even if the caller leaves, because on a single node nothing else would close
+/// a deleted hub.
 async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     match tokio::spawn(work).await {
         Ok(done) => done,

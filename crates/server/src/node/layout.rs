@@ -128,7 +128,7 @@ impl Node {
         placements.iter().filter_map(leader).collect()
     }
 
-    /// What the catalog said last, with who is silent and who leads as this node knows it now.
+    /// The cached layout, with this node's current view of liveness and leaders.
     pub fn layout_heard_last(&self) -> Layout {
         let layout = Layout::clone(&self.known.borrow());
         let (absent, leaders) = (self.absent(&layout.nodes), self.leaders(&layout.placements));

@@ -110,7 +110,7 @@ pub struct Node {
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
     catalog_commands: watch::Sender<()>,
-    /// Told when nobody knows what has come of a change of the catalog.
+    /// Notified when a catalog change has an unknown outcome.
     hubs_in_doubt: tokio::sync::Notify,
 }
 

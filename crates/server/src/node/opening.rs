@@ -95,7 +95,7 @@ impl Node {
         }
     }
 
-    /// Those of a hub on a node alone that are not open yet.
+    /// Those of a hub on a single node that are not open yet.
     pub(super) fn open_replicas(&self, view: &HubView, hub: &Hub) -> Result<(), HubError> {
         let here = hub.partitions.iter().filter(|_| !self.is_one_of_several());
         for (id, member) in (0..view.partitions).map(PartitionId).zip(here) {
@@ -227,7 +227,7 @@ impl Node {
     /// Whether this node can open its replicas of these too, now and at each start. Half of its descriptors are left to
     /// the log and to connections.
     pub(super) fn has_descriptors_for(&self, partitions: u32, placements: &[Placed]) -> Result<(), HubError> {
-        // A node alone names no places.
+        // A single node names no places.
         let is_elsewhere = |placed: &&Placed| !placed.nodes.contains(&self.gateway().me().0);
         let new = partitions as usize - placements.iter().filter(is_elsewhere).count();
         let (held, most) = ((self.seats.count() + new) as u64, platform::real::descriptors_max() / 2);
@@ -307,7 +307,7 @@ impl Node {
 
     fn tuning(&self, machine: Machine, mode: Mode) -> Tuning {
         let serving = match machine {
-            // Nobody could ask it who the seeds are.
+            // The catalog needs no node lease, because it defines the seed nodes.
             Machine::Catalog => Serving::default(),
             Machine::Partition { .. } => self.hearing.leasing.serving.clone(),
         };

@@ -82,8 +82,8 @@ pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
     }
 }
 
-/// A node with others salvages what it can of a damaged log, and leaves the rest to them. One alone changes nothing
-/// on its only disk before a person has looked.
+/// A cluster node salvages what it can of a corrupt WAL and leaves the rest to its peers. A single
+/// node leaves its only copy for an operator to inspect.
 pub fn meet_damage(log: &mut Wal, found: &mut Recovered, has_others: bool) -> Result<(), StartError> {
     let is_complete = found.roster == Roster::Complete;
     if let Some((group, damage)) = found.quarantined.first_key_value().filter(|_| !has_others || !is_complete)
@@ -140,7 +140,7 @@ pub enum StartError {
     Partition {
         /// The hub's name, or `catalog`.
         hub: String,
-        /// Which partition.
+        /// The partition's number within its hub.
         partition: u32,
         /// Why the replica halted.
         halt: Halt,

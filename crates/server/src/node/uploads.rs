@@ -21,7 +21,7 @@ use crate::peers::route::Answered;
 
 /// Maximum concurrent uploads per partition.
 const AT_ONCE: usize = 4;
-/// How often a command and its texts are brought before their author is told to come again.
+/// Upload attempts before the caller is asked to retry.
 const TRIES: u32 = 3;
 
 /// What a short text counts as. Texts go as many at once as would fill a part: a commit for each of hundreds would outlast
@@ -126,7 +126,7 @@ async fn store(member: &Member, admission: &Admission, part: StorePayload) -> Re
     match reply(member.route.ask(admission, request(part.into()), None).await) {
         Ok(Reply::Refused(_)) => Ok(false),
         Ok(Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. }) => Ok(true),
-        // A part alone is nothing that anybody can see.
+        // A part without its command has no visible effect.
         Err(Unavailable::Unknown) => Err(Unavailable::NotLeading),
         Err(why) => Err(why),
     }

@@ -26,32 +26,32 @@ pub struct Address {
 pub enum Delivery {
     /// For the core of one slot.
     Event {
-        /// Which partition.
+        /// The partition's runner slot.
         slot: u64,
         /// The event for the core.
         event: Event,
     },
     /// A command whose author waits.
     Ask {
-        /// Which partition.
+        /// The partition's runner slot.
         slot: u64,
         /// The command to propose.
         request: Box<Request>,
-        /// Told the outcome.
+        /// Receives the outcome.
         waiting: Waiting<Outcome>,
     },
     /// A read.
     Question {
-        /// Which partition.
+        /// The partition's runner slot.
         slot: u64,
         /// The query to evaluate.
         question: Box<Query>,
-        /// Told the answer.
+        /// Receives the answer.
         waiting: Waiting<QueryResult>,
     },
     /// A worker's slot is free for work that was offered before.
     Claim {
-        /// Which partition.
+        /// The partition's runner slot.
         slot: u64,
         /// What was offered.
         work: Work,
@@ -60,11 +60,11 @@ pub enum Delivery {
     },
     /// See [`Partition::is_spare`].
     Compare {
-        /// Which partition.
+        /// The partition's runner slot.
         slot: u64,
         /// Its leader's position.
         leaders: storage::Applied,
-        /// Told the outcome.
+        /// Receives the outcome.
         is_spare: oneshot::Sender<bool>,
     },
     /// A partition to run from now on.
@@ -134,7 +134,7 @@ enum To<T> {
 /// Replies to a remote caller. Called from runner threads, so it must only enqueue. Dropping it
 /// reports an unknown outcome.
 pub trait Tells<T>: Send + std::fmt::Debug {
-    /// Tells it.
+    /// Sends the outcome.
     fn tell(self: Box<Self>, outcome: Result<T, Unavailable>);
 }
 

@@ -20,9 +20,10 @@ use super::mutants;
 /// A wall clock that is this far ahead of where the monotonic clock puts it has jumped.
 const JUMP_MAX: Duration = Duration::from_millis(500);
 
-/// What time it is by most of the seeds, once they have said so. Clones are the same.
+/// Shared cluster time, according to a quorum of seed nodes.
 ///
-/// What their wall clocks showed when this node's monotonic clock began, in microseconds since 1970; 0: nobody knows.
+/// Holds their wall-clock time at the origin of this node's monotonic clock, in microseconds since
+/// 1970; 0 if unknown.
 #[derive(Debug, Clone, Default)]
 pub struct AgreedTime(Arc<AtomicU64>);
 

@@ -62,7 +62,7 @@ pub struct Partition {
     pub(super) storing: Storing,
     /// A member needs the rows as of this index at least: a checkpoint that has it is begun.
     pub(super) wanted: u64,
-    /// Who should take part, if anybody said so.
+    /// The desired membership, if known.
     pub(super) wanted_members: Option<MembersWanted>,
     /// The hub's owner, as last known to this node.
     pub(super) owner_heard: Option<Owner>,

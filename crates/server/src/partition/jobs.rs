@@ -17,7 +17,7 @@ use crate::transport::frame::{self, RowsTaken};
 pub enum StoreJob {
     /// A checkpoint of one partition; its owner receives `Stored { upto }`.
     Store {
-        /// Whom to tell.
+        /// The replica to notify.
         owner: Address,
         /// The table file to write.
         tables: Arc<Tables>,
@@ -43,7 +43,7 @@ pub enum SnapshotJob {
         seat: Arc<ReplicaHandle>,
         /// The replica that needs them.
         to: u64,
-        /// Who takes part.
+        /// The group's membership.
         members: Membership,
         /// What went wrong.
         why: Box<Halt>,

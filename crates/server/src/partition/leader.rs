@@ -90,7 +90,7 @@ impl FollowUps {
 }
 
 impl Settled {
-    /// What is told in its place: an entry's fate is not known; a read was not answered because of `why`.
+    /// The error that replaces it: an unknown outcome for an entry, or `why` for a read.
     pub(super) fn given_up(&self, why: &Unavailable) -> Self {
         match self {
             Self::Reply(_) => Self::Reply(Err(Unavailable::Unknown)),
@@ -148,7 +148,7 @@ impl Leader {
         }
     }
 
-    /// The log has refused what nobody waits for: at `at` it is looked for again.
+    /// Schedules a retry at `at` for refused background proposals.
     pub(super) fn refused_until(&mut self, at: Timestamp) {
         if !mutants::active("refused-work-forgotten") {
             self.again_at.get_or_insert(at);
@@ -209,13 +209,12 @@ impl Leader {
         }
     }
 
-    /// What those who still wait are told at the end: an entry's fate is not known, a read may be
-    /// repeated.
+    /// Fails pending callers: entries have an unknown outcome, and reads may be retried.
     pub(super) fn end(mut self) -> Vec<(Ticket, Settled)> {
         self.give_up(&Unavailable::NotLeading)
     }
 
-    /// Takes out those who wait, with what they are told. Effects stay held.
+    /// Removes the pending callers and returns their errors. Effects stay held.
     pub(super) fn give_up(&mut self, why: &Unavailable) -> Vec<(Ticket, Settled)> {
         let unread = std::mem::take(&mut self.reads).into_keys();
         let mut told: Vec<_> = unread.map(|ticket| (ticket, Settled::Answer(Err(why.clone())))).collect();

@@ -40,7 +40,7 @@ pub(super) fn load(
     Ok(read)
 }
 
-/// [`scan`], after which nobody has to pass the same deleted rows again.
+/// Like [`scan`], but caches deleted ranges for later scans.
 fn scan_once(
     range: &Range,
     overlay: &mut Overlay,

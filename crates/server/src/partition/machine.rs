@@ -18,11 +18,11 @@ use crate::dispatch::Owner;
 /// The state machine that a core runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Machine {
-    /// This partition of a hub of so many.
+    /// A partition of a task hub.
     Partition {
         /// The partition's number within its hub.
         id: PartitionId,
-        /// Of how many.
+        /// The hub's partition count.
         of: u32,
     },
     /// The catalog.

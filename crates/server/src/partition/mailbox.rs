@@ -161,7 +161,7 @@ impl<T> Mailbox<T> {
 /// How long a thread has nothing to do before it is calm.
 const CALM_AFTER: Duration = Duration::from_millis(500);
 
-/// How many requests may be inside a partition at once; the rest is told to come back.
+/// Limits a partition's concurrent requests. Further callers are asked to retry.
 #[derive(Debug, Clone)]
 pub struct Admission {
     inside: Arc<AtomicUsize>,

@@ -34,10 +34,10 @@ pub enum Request {
 }
 
 impl Request {
-    /// Whether its record may wait a little for company in the log: it is an answer of the world
-    /// that leads to a turn, whose own record brings a commit, or one that nobody waits for.
+    /// Whether its record may wait briefly to share a commit: either it leads to a turn, which
+    /// commits anyway, or no caller awaits it.
     ///
-    /// Where activities do not wait for the log, neither does a turn that asks for more of them.
+    /// In a speculative hub this includes turns that schedule more activities.
     pub(super) fn may_ride(&self, activities: Durability) -> bool {
         use partition::command::Command;
         match self {
@@ -143,7 +143,7 @@ impl Unavailable {
     }
 }
 
-/// What a command's author is told.
+/// The reply to a command's caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// By a partition.
@@ -168,14 +168,14 @@ pub enum Event {
     Asked {
         /// The command to propose.
         request: Box<Request>,
-        /// Who waits.
+        /// Identifies the waiting caller.
         ticket: Option<Ticket>,
     },
     /// A read.
     Questioned {
         /// The query to evaluate.
         question: Query,
-        /// Who waits.
+        /// Identifies the waiting caller.
         ticket: Ticket,
     },
     /// Another replica of this group says something.

@@ -211,7 +211,7 @@ impl Partition {
         }
     }
 
-    /// The log takes nothing now. Who waits is told; what nobody waits for is looked for again.
+    /// Handles a refused proposal: callers get an error, and background work is re-derived later.
     pub(super) fn put_off(
         &mut self,
         tickets: &[Option<Ticket>],
@@ -239,8 +239,8 @@ impl Partition {
         }
     }
 
-    /// Lets go of what needs no durability and holds the rest until `index` is committed; each reply for the
-    /// next of those who wait.
+    /// Releases effects that need no durability, and holds the rest until `index` commits. Replies
+    /// go to the waiting callers in order.
     pub(super) fn hold(
         &mut self,
         effects: Effects,

@@ -48,7 +48,7 @@ impl Partition {
     /// Begins a checkpoint when enough has gathered: the committed changes, the applied position,
     /// one transaction.
     pub(super) fn checkpoint(&mut self, now: Timestamp, outputs: &mut Outputs) {
-        // A full witness can let go only of what the tables say it has seen.
+        // A full witness can compact only up to its checkpoint.
         let is_too_much = self.change_share.hold(self.overlay.bytes()).is_some() || self.group.is_full();
         let is_wanted = self.stored < self.wanted && self.wanted <= self.committed.index;
         if !self.is_dirty() && !is_wanted {
@@ -90,7 +90,8 @@ impl Partition {
         clean.then(|| self.store_output())
     }
 
-    /// Whether this replica has the partition's rows. A witness keeps the log alone, and never leads.
+    /// Whether this replica has the partition's rows. A witness stores only the log, and never
+    /// leads.
     pub fn keeps_rows(&self) -> bool {
         !self.group.replica().is_witness()
     }
@@ -127,7 +128,7 @@ impl Partition {
         let id = replication::LogId { term: applied.term, index: applied.index };
         match self.group.step(Input::Install { id, membership: members }) {
             Ok(()) => self.brought = Some(tables),
-            // There is nothing new in it, or nobody leads: it will be brought again if it is needed.
+            // The snapshot is obsolete or there is no leader. It is resent if needed.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
         }

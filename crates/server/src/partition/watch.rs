@@ -23,7 +23,7 @@ struct Shared {
 pub trait Away: Send + Sync + std::fmt::Debug {
     /// Registers a local waiter with the leader's node, if that is remote.
     fn watch(&self, instance: &InstanceId, until: Until);
-    /// Nobody waits here any more.
+    /// The last local waiter has left.
     fn unwatch(&self, instance: &InstanceId);
     /// Notifies a remote waiter of a local change.
     fn changed(&self, node: NodeId, instance: &InstanceId, ended: bool);
@@ -44,7 +44,7 @@ impl Until {
     }
 }
 
-/// Instances that others wait on here. What comes on top is told at once that something has changed.
+/// Maximum remote watches. Further ones are notified immediately.
 const AWAY_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -69,7 +69,7 @@ pub struct Watch {
 }
 
 impl Watchers {
-    /// Nobody yet.
+    /// Starts without waiters.
     pub fn new(away: impl Away + 'static) -> Self {
         Self(Arc::new(Shared { waiting: Mutex::default(), away: Box::new(away) }))
     }
@@ -102,7 +102,7 @@ impl Watchers {
         waiting.push(Waiter { until, who: Who::There(node) });
     }
 
-    /// Nobody waits on that node any more.
+    /// The last waiter on that node has left.
     pub fn unwatch_from(&self, node: NodeId, instance: &InstanceId) {
         leave(&mut self.lock(), instance, |waiter| waiter.is_at(node));
     }

@@ -25,7 +25,7 @@ pub struct Members {
     seen: BTreeMap<(PartitionId, u64), Membership>,
     /// What each replica has called settled last, and an index as of which there were others still.
     settled: BTreeMap<(PartitionId, u64), (Membership, u64)>,
-    /// How far each replica's log has durably let go.
+    /// Each replica's durable compaction index.
     compacted: BTreeMap<(PartitionId, u64), u64>,
 }
 

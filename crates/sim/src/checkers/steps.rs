@@ -10,13 +10,13 @@ use engine::catalog::Lease;
 use crate::models::lease::{OwnedEpoch, Record};
 use crate::violation::{Violation, require};
 
-/// Where more changes than this went by and nobody was told, too much could have happened.
+/// Longer runs of unobserved changes are too ambiguous to check.
 const UNSEEN_MAX: u64 = 4;
 
 /// A site and an app.
 type Party = (String, String);
 
-/// The records that anybody was told, by their version.
+/// The observed lease records, by version.
 #[derive(Debug, Default)]
 pub struct Steps {
     told: BTreeMap<u64, Record<Party>>,
@@ -24,7 +24,7 @@ pub struct Steps {
 }
 
 impl Steps {
-    /// The catalog says where a lease is. Versions may come late, and some nobody is told.
+    /// Checks a lease record. Versions may be observed late or never.
     pub fn on_lease(&mut self, lease: &Lease) -> Result<(), Violation> {
         let record = record(lease);
         for held in [&record.granted, record.given()] {

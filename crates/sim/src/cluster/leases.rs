@@ -81,8 +81,7 @@ impl World {
         self.checkers.owners.on_owned(partition, term, owner)
     }
 
-    /// Partitions that have committed the last epoch are told that it is another site's or app's, as by a catalog that
-    /// was put back.
+    /// Claims the last committed epoch for another site or app, as a restored catalog would.
     pub(super) fn claim_lease(&mut self) {
         for partition in (0..self.setup.partitions).map(PartitionId) {
             let Some(life) = self.leader(partition).and_then(|node| self.life(node)) else { continue };

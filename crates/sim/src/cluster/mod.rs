@@ -46,7 +46,7 @@ use crate::workloads::{AuxiliaryWorkloads, Clients};
 
 /// Time between two ticks of the groups' clock.
 pub(crate) const TICK: Micros = 10 * MS;
-/// Of so many, a group that nobody uses gets one.
+/// An idle group gets one tick in this many.
 const SLOWLY: u64 = 10;
 
 /// A wall clock that shows another time than it is.

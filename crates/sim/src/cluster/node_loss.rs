@@ -19,8 +19,8 @@ impl World {
         !fills && self.can_spare_at_rest(node)
     }
 
-    /// Whether a node runs, and the others can do without it. At first the catalog is on one node alone, and a replica
-    /// whose log was torn by a power cut cannot spare another.
+    /// Whether a node runs, and the others can do without it. At first the catalog is on one single
+    /// node, and a replica whose log was torn by a power cut cannot spare another.
     pub(crate) fn can_spare_at_rest(&self, node: usize) -> bool {
         let can_spare_one = |partition: PartitionId| {
             let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());

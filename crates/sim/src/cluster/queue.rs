@@ -25,7 +25,7 @@ pub const MS: Micros = 1000;
 /// One process of one node: what belongs to an earlier life is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId {
-    /// Which node.
+    /// The node's number.
     pub node: usize,
     /// Its how manieth process.
     pub number: u64,
@@ -94,7 +94,7 @@ pub enum SimEvent {
     Rows {
         /// At which node, for which replica.
         to: (usize, u64),
-        /// Of which partition.
+        /// The affected partition.
         partition: PartitionId,
         /// The snapshot being delivered.
         carried: Arc<Carried>,
@@ -103,7 +103,7 @@ pub enum SimEvent {
     Message {
         /// At which node, for which replica.
         to: (usize, u64),
-        /// Of which partition.
+        /// The affected partition.
         partition: PartitionId,
         /// From which node and replica.
         from: (usize, u64),
@@ -150,7 +150,7 @@ pub enum SimEvent {
     AskForLease(ProcessId),
     /// One of them is asked.
     LeaseAsked {
-        /// Which node.
+        /// The node's number.
         seed: usize,
         /// By whom.
         by: ProcessId,
@@ -163,7 +163,7 @@ pub enum SimEvent {
     LeaseGranted {
         /// To whom.
         to: ProcessId,
-        /// Which node.
+        /// The node's number.
         seed: usize,
         /// See [`Self::LeaseAsked`].
         asked: Duration,
@@ -180,7 +180,7 @@ pub enum SimEvent {
     Overdue(HandOut),
     /// A client does its next thing.
     Client(usize),
-    /// More work comes, which nobody waits for.
+    /// The next round of background traffic.
     Bustle,
     /// The next round of auxiliary workloads.
     Errands,

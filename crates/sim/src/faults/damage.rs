@@ -19,14 +19,14 @@ pub enum One {
     },
     /// A row rots under one of the replicas that have it.
     Row {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
         /// The kind of corruption.
         rot: Rot,
     },
     /// The operator rebuilds a replica.
     Rebuilt {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
     },
     /// The next WAL sync fails. The process keeps running until it is restarted.

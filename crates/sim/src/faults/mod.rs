@@ -63,7 +63,7 @@ pub enum Fault {
     },
     /// A partition's leader is paused for a while, like a stopped virtual machine.
     PauseLeader {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
         /// For so long.
         ms: u64,
@@ -90,7 +90,7 @@ pub enum Fault {
     },
     /// Others than before should take part in a partition's group.
     Members {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
         /// The ids of those replicas.
         replicas: BTreeSet<u64>,

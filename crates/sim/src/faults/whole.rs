@@ -18,7 +18,7 @@ const CHURN: usize = 16;
 pub enum Fault {
     /// A leader's process crashes and restarts late.
     StopLeader {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
         /// So late.
         ms: u64,
@@ -101,7 +101,7 @@ pub enum Fault {
     BarNext,
     /// The operator sends a replica to another node.
     MoveByHand {
-        /// Of this partition.
+        /// The affected partition.
         partition: u32,
     },
     /// The operator wants another number of replicas.
@@ -237,8 +237,9 @@ pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)
     plan
 }
 
-/// Replicas must not go where they would: half of the nodes are silent, which takes six for the catalog to go on and
-/// another node to be free; or the hub's policy changes under a move; or a person moves them.
+/// Replicas must not go where they would: half of the nodes are unresponsive, which takes six for
+/// the catalog to go on and another node to be free; or the hub's policy changes under a move; or a
+/// person moves them.
 fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let at = 200 * MS + random.below(end / 4);

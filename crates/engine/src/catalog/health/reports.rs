@@ -14,7 +14,7 @@ use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// The source of what the cluster says of itself. The API lets nobody else use it.
+/// The source name of the cluster's own reports, which the API reserves.
 pub const SOURCE_OWN: &str = "outlast";
 /// How long a report may hold.
 pub const TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
@@ -26,7 +26,7 @@ const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// What names a report.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct About {
-    /// Of what.
+    /// The subject of the report.
     #[prost(message, required, tag = "1")]
     pub subject: Subject,
     /// Who says so, see [`is_node_name`].
@@ -76,7 +76,7 @@ impl Report {
         self.remove_when_expired && self.expires() <= now
     }
 
-    /// What it counts as: an error once its source has fallen silent, unless it is forgotten then.
+    /// The report's health at `now`: an error once expired, unless it is removed on expiry.
     pub fn health_at(&self, now: Timestamp) -> Health {
         match (self.expires() <= now, self.remove_when_expired) {
             (false, _) => self.health(),

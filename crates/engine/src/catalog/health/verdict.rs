@@ -23,7 +23,7 @@ pub struct Policy {
 /// One thing that is known of a subject now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// Who says so.
+    /// The reporter's name.
     pub source: String,
     /// Which side of the subject is meant.
     pub property: String,
@@ -36,7 +36,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// What the cluster sees by itself.
+    /// A finding of the cluster itself.
     pub fn own(property: &str, health: Health, description: String) -> Self {
         Self {
             source: SOURCE_OWN.to_owned(),
@@ -63,7 +63,7 @@ impl Finding {
 pub struct Verdict {
     /// With its parts.
     pub health: Health,
-    /// Of itself.
+    /// Findings on the subject itself, excluding its children.
     pub findings: Vec<Finding>,
 }
 

@@ -18,7 +18,7 @@ pub struct MoveLease {
     /// Why; decides what may be moved, and over which other move.
     #[prost(enumeration = "super::LeaseCause", tag = "4")]
     pub cause: i32,
-    /// Who wants it.
+    /// The requester's name.
     #[prost(string, tag = "5")]
     pub by: String,
     /// Random, of this attempt: the same again has the same answer. Empty: that of the move whose place

@@ -23,7 +23,7 @@ const URL_BYTES_MAX: usize = 1_024;
 /// More failbacks per day are flapping, whatever the policy.
 const RETURNS_MAX: u32 = 24;
 
-/// When a hub goes back by itself.
+/// The conditions for automatic failback.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FailBack {
     /// For so long the preferred site must have been there without a gap.
@@ -35,7 +35,7 @@ pub struct FailBack {
     /// Only between these minutes of a day, UTC; over midnight where the second is the smaller.
     #[prost(message, optional, tag = "3")]
     pub window: Option<Window>,
-    /// Asked whether the site is fine, by `http` or `https`; empty: nobody is.
+    /// The `http` or `https` URL of the site's health check; empty for none.
     #[prost(string, tag = "4")]
     pub ask: String,
     /// Whether failback needs an operator's approval.
@@ -94,7 +94,7 @@ pub enum Gate {
     Drained,
     /// The health check does not report the site as healthy.
     Health,
-    /// Nobody has approved it. Always the last.
+    /// Approval is missing. Always checked last.
     Approval,
 }
 

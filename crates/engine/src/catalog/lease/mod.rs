@@ -231,7 +231,8 @@ impl State<'_> {
         lease_of(&self.tx, &row).map(Ok)
     }
 
-    /// Whether some node is at this site that can lead. A node alone need not have said where it is.
+    /// Whether the site has a node that can lead. A single node need not have registered its
+    /// location.
     fn has_nodes(&self, site: &str) -> Loaded<bool> {
         if self.meta.nodes == 0 {
             return Ok(nodes::is_site(site));

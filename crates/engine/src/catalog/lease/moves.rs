@@ -89,7 +89,7 @@ pub(super) fn is_kept_out(lease: &Lease, command: &MoveLease) -> bool {
     comes_anew && lease.policy.drained.contains(&command.to)
 }
 
-/// Why nobody may ask this of any lease, if nobody may.
+/// Why the command is invalid for any lease, if it is.
 pub(super) fn complaint(command: &MoveLease) -> Option<Refusal> {
     let is_allowed = is_text(&command.by)
         && command.app.as_deref().is_none_or(is_app)

@@ -22,7 +22,7 @@ pub struct Party<'a> {
     pub app: &'a str,
 }
 
-/// As people are told: `west/shop`, or what of it has a name.
+/// Formats as `west/shop`, omitting unnamed parts.
 impl fmt::Display for Party<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.site, self.app) {
@@ -51,7 +51,7 @@ pub struct Lease {
     /// Why it was granted.
     #[prost(enumeration = "LeaseCause", tag = "5")]
     pub cause: i32,
-    /// Who wanted that.
+    /// The requester's name.
     #[prost(string, tag = "6")]
     pub by: String,
     /// The move in progress, during which partitions may have either owner.
@@ -101,7 +101,7 @@ impl Lease {
             && (!elsewhere.is_empty() || activities.iter().any(may_be_there))
     }
 
-    /// Whether every site brings the hub forward, so that nobody waits for the one that is named as its owner.
+    /// Whether every site runs the hub's work, regardless of the named owner.
     pub fn is_every_sites(&self) -> bool {
         self.policy.is_every_sites()
     }
@@ -121,7 +121,7 @@ pub struct LeaseReturn {
     /// From then on neither the proposal nor an approval of it counts.
     #[prost(message, required, tag = "2")]
     pub expires: Moment,
-    /// Who has approved it; empty: nobody yet.
+    /// The approver; empty if not yet approved.
     #[prost(string, tag = "3")]
     pub approved_by: String,
 }
@@ -145,7 +145,7 @@ pub struct LeaseMove {
     /// Why the move was started.
     #[prost(enumeration = "LeaseCause", tag = "3")]
     pub cause: i32,
-    /// Who wanted it.
+    /// The requester's name.
     #[prost(string, tag = "4")]
     pub by: String,
     /// The id by which the requester looks up the outcome.
@@ -187,7 +187,7 @@ pub struct LeaseChange {
     /// Why the lease changed.
     #[prost(enumeration = "LeaseCause", tag = "5")]
     pub cause: i32,
-    /// Who wanted it.
+    /// The requester's name.
     #[prost(string, tag = "6")]
     pub by: String,
     /// See [`LeaseMove::operation`].
@@ -211,7 +211,7 @@ pub struct LeaseChange {
     /// See `GrantLease::open`.
     #[prost(message, optional, tag = "13")]
     pub open: Option<OpenWork>,
-    /// Writes of the epoch until then whose callers were not told what came of them.
+    /// Writes of the previous epoch whose callers got an unknown outcome.
     #[prost(message, repeated, tag = "14")]
     pub unsettled: Vec<UnknownWrite>,
     /// See `GrantLease::positions`.
@@ -274,7 +274,7 @@ pub struct LeasePolicy {
     /// `activities`.
     #[prost(string, repeated, tag = "4")]
     pub elsewhere: Vec<String>,
-    /// When it goes back to the preferred site by itself; absent: never.
+    /// The automatic failback policy; disabled if absent.
     #[prost(message, optional, tag = "5")]
     pub fail_back: Option<FailBack>,
     /// What becomes of a worker that comes while another app owns the hub.
@@ -355,7 +355,7 @@ impl LeasePolicy {
             || self.fail_back.as_ref().is_some_and(is_gated)
     }
 
-    /// Whether the lease leaves a site that is gone by itself.
+    /// Whether automatic failover is enabled at `at`.
     pub fn fails_over(&self, at: Timestamp) -> bool {
         self.failover_paused_until.is_none_or(|until| Timestamp::from(until) <= at)
     }

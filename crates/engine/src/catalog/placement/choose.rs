@@ -74,7 +74,7 @@ struct Place {
     survive: Option<usize>,
     site: Option<usize>,
     upgrade: Option<usize>,
-    /// It keeps the log alone. Of the catalog, which is small, it has all.
+    /// Stores only the log of hub partitions, but the full catalog, which is small.
     is_witness: bool,
 }
 
@@ -247,7 +247,7 @@ impl<'a> Field<'a> {
         self.open(chosen).map(with).min_by_key(|next| self.cost(next))
     }
 
-    /// With one fewer, where it is missed least: one that is silent first.
+    /// Drops the least useful node, preferring an unresponsive one.
     pub(super) fn dropped(&self, chosen: &[usize]) -> Option<Vec<usize>> {
         let silent = |next: &[usize]| self.of(next).filter(|it| self.silent.contains(&it.node.id)).count();
         chosen.iter().map(|out| without(chosen, *out)).min_by_key(|next| (silent(next), self.cost(next)))

@@ -16,7 +16,7 @@ pub(super) const LEVELS_MAX: usize = 8;
 pub enum Level {
     /// One node.
     Host,
-    /// All nodes whose paths agree in so many first names: 1 is a region, 2 a zone, 3 a rack.
+    /// Nodes that share this many leading path segments: 1 is a region, 2 a zone, 3 a rack.
     Domain(usize),
     /// All nodes of a site.
     Site,
@@ -32,7 +32,7 @@ impl Level {
         }
     }
 
-    /// The domain that a node is in; empty where it is in none that anybody named.
+    /// A node's domain at this level; empty if unspecified.
     pub(super) fn domain(self, node: &NodeView) -> &str {
         match self {
             Self::Host => &node.name,

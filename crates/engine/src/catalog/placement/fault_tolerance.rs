@@ -31,7 +31,7 @@ pub struct FaultTolerance {
 pub struct GroupTolerance {
     /// The partition's hub; 0 for the catalog.
     pub hub: HubId,
-    /// Which partition.
+    /// The partition's number within its hub.
     pub partition: PartitionId,
     /// How many replicas it has.
     pub replicas: usize,

@@ -12,7 +12,7 @@ use crate::catalog::placement::Group;
 use crate::catalog::{CATALOG, PlacementView};
 use crate::id::{HubId, NodeId};
 
-/// Of so many partitions of a hub, one changes its leader at a time for evenness alone.
+/// Load balancing moves one in this many of a hub's leaders at a time.
 const ONE_IN: usize = 8;
 
 /// What is known of leaders, and of those who could be.
@@ -39,9 +39,9 @@ pub struct Leadership {
 pub struct HandOver {
     /// The group's hub and partition.
     pub group: Group,
-    /// Who leads it.
+    /// The current leader.
     pub from: NodeId,
-    /// Who should.
+    /// The preferred leader.
     pub to: NodeId,
 }
 
@@ -193,7 +193,7 @@ mod tests {
         (placements, leadership)
     }
 
-    /// Hands over until nobody has to; how often that was.
+    /// Transfers leadership until balanced, and returns the count.
     fn settle(placements: &[PlacementView], leadership: &mut Leadership) -> usize {
         for count in 0..1_000 {
             let steps = leadership.hand_overs(placements);

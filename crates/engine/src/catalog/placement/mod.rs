@@ -45,7 +45,7 @@ const SEEDS_MAX: usize = 9;
 /// With fewer nodes than this the catalog has one voter: of two, both would be needed.
 const SEEDS_MIN: usize = 3;
 
-/// With so many nodes a partition has more than one replica: of two, both would be needed.
+/// Minimum nodes for replication, because two replicas tolerate no failure.
 const THIRD: usize = 3;
 
 /// What a partition should have.
@@ -53,9 +53,9 @@ const THIRD: usize = 3;
 pub struct Requirements<'a> {
     /// Which loss it is to survive.
     pub survive: Survive,
-    /// So many replicas, if there are as many nodes.
+    /// The replica count, if there are enough nodes.
     pub target: usize,
-    /// So many, or it is not placed.
+    /// Placement fails below this count.
     pub min: usize,
     /// The operator accepts a single domain at the level to survive.
     pub one_domain_is_fine: bool,
@@ -157,7 +157,7 @@ fn home(nodes: &[NodeView], placements: &[PlacementView]) -> Option<NodeId> {
 
 /// The nodes that may vote on the catalog, and how many should.
 ///
-/// Silence alone changes nothing: a node counts until it is replaced. But no seeds are added in the hope of it.
+/// An unresponsive node counts until it is replaced, but never justifies adding seed nodes.
 fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent: &Absent) -> Field<'a> {
     let counts = |node: &&NodeView| node.state == NodeState::Active && !absent.is_replaced(node.id);
     let all: Vec<&NodeView> = nodes.iter().filter(counts).collect();

@@ -27,7 +27,7 @@ pub struct Cluster<'a> {
     pub hubs: &'a [HubView],
     /// Every group's placement, the catalog's too.
     pub placements: &'a [PlacementView],
-    /// Groups that have not yet become what they are to be: left alone.
+    /// Groups with a change in progress, which are skipped.
     pub changing: &'a BTreeSet<(HubId, PartitionId)>,
     /// Unresponsive and full nodes.
     pub absent: &'a Absent,
@@ -38,7 +38,7 @@ pub struct Cluster<'a> {
 pub struct Move {
     /// Whose partition; 0: the catalog's own.
     pub hub: HubId,
-    /// Which partition.
+    /// The partition's number within its hub.
     pub partition: PartitionId,
     /// The version of the placement that this was decided on.
     pub version: u64,
@@ -51,7 +51,7 @@ pub struct Move {
 /// What a move is good for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
-    /// A node is drained, silent for too long, or where the hub may not be.
+    /// A node is drained, unresponsive for too long, or where the hub may not be.
     Leaves,
     /// There are too few replicas.
     Missing,
@@ -68,7 +68,7 @@ pub enum Why {
 pub struct Blocked {
     /// Whose partition.
     pub hub: HubId,
-    /// Which partition.
+    /// The partition's number within its hub.
     pub partition: PartitionId,
     /// The node it is to leave.
     pub node: NodeId,
@@ -190,7 +190,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
         let (before, wish) = (Requirements::of(hub), Requirements::of(wanted));
         let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
         let wish = Requirements { min, one_domain_is_fine: true, ..wish };
-        // Of too many, those that are silent go first.
+        // Of too many, those that are unresponsive go first.
         let mut stay = now.clone();
         stay.sort_by_key(|node| cluster.absent.is_silent(*node));
         while stay.len() > wish.target && stay.pop_if(|node| cluster.absent.is_silent(*node)).is_some() {}
@@ -278,9 +278,9 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     Some(Field::new(cluster.nodes, &loads, Sought::of(wish), &now).without_silent(cluster.absent))
 }
 
-/// Whether a group that is to have three replicas or more waits for a third node with one. Of two, neither may be
-/// lost: one becomes three at once, and two become one again where there are only two nodes. Where a third is
-/// silent or draining, two stay as they are.
+/// Whether a group that is to have three replicas or more waits for a third node with one. Of two,
+/// neither may be lost: one becomes three at once, and two become one again where there are only
+/// two nodes. Where a third is unresponsive or draining, two stay as they are.
 fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Requirements, now: &[NodeId]) -> bool {
     let may_hold = |node: &&NodeView| {
         node.state == NodeState::Active

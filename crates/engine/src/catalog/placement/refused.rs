@@ -15,7 +15,8 @@ use crate::id::NodeId;
 pub struct Passed {
     /// Its name.
     pub node: String,
-    /// What it is: draining, removed, silent, full, out of disk space, or where the hub may not be.
+    /// What it is: draining, removed, unresponsive, full, out of disk space, or where the hub may
+    /// not be.
     pub is: &'static str,
 }
 
@@ -24,16 +25,16 @@ pub struct Passed {
 pub enum NotPlaced {
     /// There are fewer nodes than replicas.
     TooFew {
-        /// So many replicas, each on a node of its own.
+        /// Replicas required, each on its own node.
         needed: usize,
-        /// So many nodes in all.
+        /// Total number of nodes.
         of: usize,
-        /// So many that may be chosen.
+        /// Number of eligible nodes.
         left: usize,
         /// Those that may not.
         passed: Vec<Passed>,
     },
-    /// All nodes would be lost at once, and nobody said that this is fine.
+    /// All nodes share one fault domain, and the operator has not accepted that.
     OneDomain {
         /// What is to be survived.
         level: Level,
@@ -41,7 +42,7 @@ pub enum NotPlaced {
         domain: String,
         /// A node in it.
         like: String,
-        /// So many nodes in all.
+        /// Total number of nodes.
         of: usize,
         /// Those that may not be chosen for another reason.
         passed: Vec<Passed>,
@@ -95,9 +96,9 @@ pub fn barred(
 pub enum Warning {
     /// Fewer replicas than there should be.
     FewReplicas {
-        /// So many.
+        /// Number of replicas placed.
         placed: usize,
-        /// So many there should be.
+        /// Number of replicas requested.
         target: usize,
     },
     /// A replica is where its hub may not be.
@@ -108,9 +109,9 @@ pub enum Warning {
         level: Level,
         /// Which; empty where it has no name.
         domain: String,
-        /// So many of the replicas are in it.
+        /// Number of replicas in the domain.
         replicas: usize,
-        /// So many there are.
+        /// Total number of replicas.
         of: usize,
     },
 }

@@ -116,7 +116,7 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
         (Outcome::ContinuesAsNew(complete), None) => continue_as_new::apply(state, instance, *complete),
         (Outcome::Ends(ending, complete), _) => {
             state.append_history(&mut instance, addition)?;
-            // Whatever its own end is: who asked for that of its children was told that it is done.
+            // Regardless of its own outcome, because the recursive termination was acknowledged.
             let recursive = terminating.unwrap_or(false);
             lifecycle::end(state, &mut instance, ended(ending, *complete, recursive))
         }

@@ -45,7 +45,7 @@ pub(crate) fn run(
     state.edition = edition;
     dispatch(&mut state, command)?;
     if state.count_references()? == Named::Missing {
-        // Nothing has happened but the refusal, and nobody remembers it: the same request may come again.
+        // The refusal is not cached, so the same request can be retried.
         state = State::begin(rows, id, at)?;
         state.effect(Effect::Reply(Reply::Refused(Refusal::PayloadMissing)));
     }

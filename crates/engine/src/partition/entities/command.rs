@@ -8,7 +8,7 @@ use crate::event::{FailureDetails, HistoryEvent, TraceContext};
 use crate::id::{EntityId, InstanceId};
 use crate::partition::command::{Moment, RequestId, TokenEpoch};
 
-/// Puts an operation into an entity's mailbox; nobody is told what comes of it.
+/// Queues an entity operation without a reply.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SignalEntity {
     /// The entity; parsed before.
@@ -36,7 +36,7 @@ pub struct DeleteEntity {
     pub caller: String,
 }
 
-/// Takes a lock from a critical section whose execution has ended: nobody else would.
+/// Releases a lock whose holder's execution has ended.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReleaseLock {
     /// The entity.
@@ -200,7 +200,7 @@ pub struct LockEntities {
     /// Who wants the locks.
     #[prost(message, required, tag = "1")]
     pub section: Section,
-    /// The entities, in order, each once: everybody locks in this order, so nobody waits in a circle.
+    /// The entities, sorted and deduplicated. This global order prevents deadlock.
     #[prost(string, repeated, tag = "2")]
     pub entities: Vec<String>,
     /// Which of them is next; those before are locked.

@@ -41,7 +41,7 @@ pub struct EntityView {
     pub modified: Timestamp,
     /// How much waits in its mailbox.
     pub backlog: u32,
-    /// Who uses it alone.
+    /// The lock holder, if any.
     pub lock: Option<LockView>,
     /// Bytes of its state; `None`: it has none.
     pub state_bytes: Option<u32>,

@@ -33,10 +33,10 @@ pub struct AcknowledgeFeed {
     pub delivered: Vec<u64>,
 }
 
-/// The leader: what became of the hub's lease since the feed was last told; the first time, where it begins.
+/// Leader: appends new lease events to the feed, or sets the initial cursor.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TellOfLease {
-    /// How far the feed was told; if that is not so, nothing happens.
+    /// The expected lease cursor. On a mismatch the command has no effect.
     #[prost(message, optional, tag = "1")]
     pub after: Option<LeasePlace>,
     /// How far it is then.
@@ -83,7 +83,7 @@ pub struct LeaseEvent {
     /// The kind of lifecycle event.
     #[prost(enumeration = "Lifecycle", tag = "1")]
     pub what: i32,
-    /// When; absent: when it is told.
+    /// The event's time; the entry's if absent.
     #[prost(message, optional, tag = "2")]
     pub at: Option<Moment>,
     /// The epoch that it brought, or that it happened in.
@@ -98,7 +98,7 @@ pub struct LeaseEvent {
     /// Why the lease changed.
     #[prost(enumeration = "LeaseCause", tag = "6")]
     pub cause: i32,
-    /// Who wanted it.
+    /// The requester's name.
     #[prost(string, tag = "7")]
     pub by: String,
     /// The operation of all events of one move.

@@ -21,7 +21,7 @@ pub(crate) struct FeedHead {
     /// The last number given. Invariant: never decreases, also while the feed is off.
     #[prost(uint64, tag = "3")]
     pub(crate) last: u64,
-    /// How far the hub's lease has been told; absent where nobody has begun.
+    /// The lease event cursor, once initialised.
     #[prost(message, optional, tag = "4")]
     pub(crate) lease: Option<LeasePlace>,
 }

@@ -15,7 +15,7 @@ use crate::rows::{Loaded, Range};
 const FORGOTTEN_AT_ONCE: u64 = 64;
 
 impl State<'_> {
-    /// Tells the feed what became of an instance; nothing where no feed is kept.
+    /// Appends an instance event, if the feed is enabled.
     pub(crate) fn tell(&mut self, what: Lifecycle, instance: &Instance, reason: &str) -> Loaded<()> {
         if !self.meta.feed.is_some_and(FeedHead::is_on) {
             return Ok(());
@@ -46,7 +46,7 @@ impl State<'_> {
         self.forget_oldest()
     }
 
-    /// Tells the feed how an instance ended, and why.
+    /// Appends an instance's terminal event and its reason.
     pub(crate) fn tell_end(
         &mut self,
         instance: &Instance,

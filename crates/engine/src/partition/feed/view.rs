@@ -59,9 +59,9 @@ pub struct FeedStatus {
     pub last: u64,
     /// The history of the world that these numbers belong to.
     pub lineage: u64,
-    /// How far the hub's lease has been told; `None`: nobody has begun.
+    /// The lease event cursor, once initialised.
     pub lease: Option<LeasePlace>,
-    /// Those who are told.
+    /// Each subscription's progress.
     pub subscriptions: Vec<Subscription>,
 }
 
@@ -93,7 +93,7 @@ fn shown(number: u64, row: EventRow) -> LifecycleEvent {
     }
 }
 
-/// How far the feed is, and who is told.
+/// Returns the feed's position and subscriptions.
 pub fn standing(rows: &WorkingSet) -> Result<FeedStatus, Needs> {
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();

@@ -45,7 +45,7 @@ pub struct Spec {
     pub grace: u64,
 }
 
-/// What becomes of ticks that were missed, because nobody was there at their time.
+/// The policy for missed ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum CatchUp {

@@ -144,7 +144,7 @@ impl State<'_> {
         self.remove_activity(instance.row.number, task, row)
     }
 
-    /// Closes a task that nobody waits for. False where there is none.
+    /// Closes a detached task. Returns `false` if there is none.
     pub(crate) fn close_detached_activity(&mut self, task: TaskKey) -> Loaded<bool> {
         let Some(row) = self.tx.kept::<ActivityRow>(&keys::activity(DETACHED, task))? else {
             return Ok(false);

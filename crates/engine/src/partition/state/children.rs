@@ -58,7 +58,7 @@ impl State<'_> {
         }
     }
 
-    /// A child was removed: nobody has to find it any more.
+    /// Deletes the row of a removed child.
     pub(crate) fn forget_child(&mut self, instance: &Instance, parent: &Parent) -> Loaded<()> {
         let by = LogId { term: parent.term, index: parent.index };
         let task = TaskKey { by, ordinal: parent.ordinal };

@@ -31,7 +31,7 @@ impl Partition {
             return Ok(());
         }
         if self.room == LogSpace::None && self.applied.index > self.committed.index {
-            // It would see what cannot be made durable, and nobody knows for how long.
+            // The read would see entries that cannot be persisted for an unknown time.
             outputs.settled.push((ticket, Settled::Answer(Err(Unavailable::DiskFull))));
             return Ok(());
         }
@@ -53,7 +53,7 @@ impl Partition {
         self.feed(replication::Input::ReadIndex { id: ticket.0 })
     }
 
-    /// Nobody holds the ticket yet, so a halt would not tell it.
+    /// The ticket is not registered yet, so a halt would not fail it.
     fn answer_or_refuse(
         &mut self,
         question: &Query,

@@ -27,7 +27,8 @@ pub struct Backpressure {
     pub leaders_at: usize,
     /// Nor do they fire timers or go on with cascades. More: what is begun goes before what is new.
     pub chores_at: usize,
-    /// Followers take no entries. More: on disks that are alike leaders hold back first, and nobody needs a copy.
+    /// The higher threshold at which followers stop taking entries, so that on similar disks
+    /// leaders throttle first and no snapshot is needed.
     pub followers_at: usize,
     /// The budget for queued events. Excess events are refused.
     pub waiting: Budget,

@@ -62,9 +62,9 @@ impl MembersWanted {
 /// How often the clock of a replica's group ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pace {
-    /// Never: nobody else takes part, or should.
+    /// No ticks: the group has no other current or desired member.
     None,
-    /// Nobody uses the group.
+    /// The group is idle.
     Slow,
     /// Others take part.
     Usual,
@@ -245,9 +245,10 @@ impl LeaderView<'_> {
         stay.filter(|heir| self.can_lead(heir)).map(Step::HandOver).collect()
     }
 
-    /// To be rid of a silent voter that is to go, without waiting for all who come: a new witness begins only where
-    /// every voter with rows has the log, so it waits for that one. The first learner with rows that is ready takes its
-    /// place. If none is to be had, it goes before the witness votes.
+    /// To be rid of an unresponsive voter that is to go, without waiting for all who come: a new
+    /// witness begins only where every voter with rows has the log, so it waits for that one. The
+    /// first learner with rows that is ready takes its place. If none is to be had, it goes before
+    /// the witness votes.
     fn without_the_silent(&self) -> Vec<Step> {
         let old = self.leaving().find(|old| !old.is_witness() && self.silent.contains(old));
         let Some(old) = old.filter(|_| !mutants::active("silent-voter-waits-for-all")) else {
@@ -275,8 +276,8 @@ impl LeaderView<'_> {
             steps.extend(self.leaving().filter(|other| self.can_lead(other)).map(Step::HandOver));
             steps
         } else {
-            // Where the group cannot spare it, its node may have made room all the same. Or a voter that is
-            // silent and to go anyway is the reason.
+            // Where the group cannot spare it, its node may have made room all the same. Or a voter
+            // that is unresponsive and to go anyway is the reason.
             let silent = self.leaving().filter(|old| *old != member && self.silent.contains(old));
             std::iter::once(removal(member))
                 .chain(self.coming().map(further))

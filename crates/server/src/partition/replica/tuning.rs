@@ -28,7 +28,7 @@ pub struct Tuning {
     pub portion_rows: usize,
     /// Age of the oldest such change before a checkpoint is begun.
     pub checkpoint_age: Duration,
-    /// How long a record that has to be durable may wait for company, where nobody waits for it.
+    /// How long a record without a waiter may be deferred to share a commit.
     pub ride_along: Duration,
     /// How long a termination waits for a worker before it is forced.
     pub termination_wait: Duration,

@@ -24,7 +24,7 @@ use super::replica::Pace;
 
 /// The Raft tick. Heartbeats are sent every two ticks, and the election timeout is ten to twenty.
 const TICK: Duration = Duration::from_millis(100);
-/// The same for groups that nobody uses. Where a leader is lost and its node is not, they miss it so much later.
+/// The tick of idle groups. They detect a lost leader on a live node correspondingly later.
 const SLOW_TICK: Duration = Duration::from_secs(2);
 
 /// From so many partitions in a round on they are [`Company::Many`].
@@ -81,7 +81,7 @@ impl Runner {
         [at_once, self.wake_at, self.tick_at, self.slow_tick_at].into_iter().flatten().min()
     }
 
-    /// Whether it was told to: nothing is done any more.
+    /// Whether the runner has stopped.
     pub(super) fn has_stopped(&self) -> bool {
         self.has_stopped
     }

@@ -234,7 +234,7 @@ fn granted(state: &State, critical_section_id: String) -> HistoryEvent {
     event(state.at, EventKind::EntityLockGranted(EntityLockGranted { critical_section_id }))
 }
 
-/// All locks of a section are held. Where nobody waits for them any more, they were cancelled.
+/// Handles the grant of all of a section's locks. If the section is gone, they were cancelled.
 pub(in crate::partition::apply) fn receive_grant(state: &mut State, message: &LocksGranted) -> Loaded<()> {
     let wanted = &message.section;
     let instance = state.instance_named(&wanted.instance)?.filter(|instance| !instance.is_ended());

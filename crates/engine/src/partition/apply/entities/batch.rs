@@ -117,8 +117,8 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
     }
 }
 
-/// Holds an entity that no worker can run. Those who wait for an answer get one, because they may
-/// hold locks that others wait for; what nobody waits for stays.
+/// Marks an entity as stuck. Calls fail, because their callers may hold contended locks; signals
+/// stay queued.
 pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkEntityStuck) -> Loaded<Reply> {
     let found = state.entity_named(&command.entity)?.filter(|entity| {
         entity.row.execution == command.execution

@@ -80,7 +80,7 @@ pub(crate) fn read_operation(event: Bytes) -> HistoryEvent {
     HistoryEvent::decode(event).expect("mail is decoded once when loaded and comes from encode otherwise")
 }
 
-/// Whom to tell what comes of an operation; a signal has nobody.
+/// The recipient of an operation's result; `None` for a signal.
 pub(crate) fn caller_of(operation: &HistoryEvent) -> Option<Caller> {
     let Some(EventKind::EntityOperationCalled(called)) = &operation.kind else { return None };
     Some(Caller {
@@ -233,7 +233,7 @@ impl State<'_> {
         Ok(first)
     }
 
-    /// Drops the first of what waits, if it is a lock request that nobody wants any more; whether it was.
+    /// Drops the first pending item if it is a cancelled lock request, and returns whether it did.
     pub(crate) fn drop_cancelled_request(&mut self, entity: &mut Entity) -> Loaded<bool> {
         let Some(request) = self.first_lock_request(entity)? else { return Ok(false) };
         let is_wanted = self.tx.bytes(&keys::lock_request(entity.row.number, &request.section))?.is_some();
