@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::Reason;
 use crate::client::operations;
 use crate::json::{present, wire_names};
-use crate::{PageQuery, Reason};
 
 operations! {
     /// Lists schedules.
-    fn list_schedules(hub: &str) -> ScheduleList = GET "/api/v1/hubs/{hub}/schedules", query: PageQuery;
+    fn list_schedules(hub: &str) -> ScheduleList = GET "/api/v1/hubs/{hub}/schedules", query: ScheduleQuery;
     /// Returns a schedule.
     fn show_schedule(hub: &str, name: &str) -> Schedule = GET "/api/v1/hubs/{hub}/schedules/{name}";
     /// Creates a schedule.
@@ -222,4 +222,16 @@ pub struct Triggered {
 pub struct UpdateScheduleQuery {
     /// Expected generation. If it differs, nothing changes and the status is 409.
     pub generation: Option<u64>,
+}
+
+/// Selects a page of schedules. Generated clients depend on the field order, which differs from `PageQuery`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ScheduleQuery {
+    /// The `next` value of the previous page.
+    pub cursor: Option<String>,
+    /// Page size, from 1 to 1000. Defaults to 100.
+    #[param(minimum = 1, maximum = 1000)]
+    pub limit: Option<usize>,
 }

@@ -222,7 +222,7 @@ impl Schedule {
             Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
             Self::Resume { name } => api::resume_schedule(hub, &name),
             Self::List { cursor, limit } => {
-                let page = api::PageQuery { cursor, limit: Some(limit) };
+                let page = api::ScheduleQuery { cursor, limit: Some(limit) };
                 let list = client.send(api::list_schedules(hub, &page)).await?;
                 output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
                 super::pages::hint_cursor(list.next.as_deref(), global);

@@ -1,6 +1,8 @@
 //! Handlers for schedules.
 
-use api::{NewSchedule, PageQuery, Reason, SCHEMA, Schedule, ScheduleList, Triggered, UpdateScheduleQuery};
+use api::{
+    NewSchedule, Reason, SCHEMA, Schedule, ScheduleList, ScheduleQuery, Triggered, UpdateScheduleQuery,
+};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -37,13 +39,13 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/schedules",
     tag = "schedules", operation_id = "listSchedules",
-    params(("hub" = String, Path), PageQuery),
+    params(("hub" = String, Path), ScheduleQuery),
     responses((status = 200, body = ScheduleList))
 )]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(paging): Params<PageQuery>,
+    Params(paging): Params<ScheduleQuery>,
 ) -> Result<JsonBody<ScheduleList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let limit = page_size(paging.limit)?;
