@@ -69,7 +69,7 @@ pub struct CatalogHub {
     /// Its archive id.
     #[prost(string, tag = "3")]
     pub archive: String,
-    /// The backup that it was restored from, which stands in until its own archive has a restore point.
+    /// The backup that it was restored from, which stands in until its first thaw.
     #[prost(message, optional, tag = "4")]
     pub origin: Option<engine::catalog::backup::Origin>,
 }

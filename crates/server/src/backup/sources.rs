@@ -57,6 +57,21 @@ impl Drop for Scratch {
     }
 }
 
+/// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.
+struct Pin {
+    archive: Archive,
+    name: String,
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        let (archive, name) = (self.archive.clone(), std::mem::take(&mut self.name));
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { retention::unpin(&archive, &name).await });
+        }
+    }
+}
+
 pub(super) fn is_scratch(name: &str) -> bool {
     name.starts_with(SCRATCH_PREFIX)
 }
@@ -173,13 +188,9 @@ impl BackupService {
         archive: &Archive,
         work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
-        let pin = hex::encode(self.nonce());
-        let is_pinned = retention::pin(archive, &pin, self.now()).await.is_ok();
+        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
+        drop(retention::pin(archive, &pin.name, self.now()).await);
         let _permit = self.stagings.acquire().await;
-        let outcome = off_runtime(work).await;
-        if is_pinned && let Err(why) = retention::unpin(archive, &pin).await {
-            tracing::debug!(%why, "a pin stays until it expires");
-        }
-        outcome
+        off_runtime(work).await
     }
 }

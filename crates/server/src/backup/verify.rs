@@ -146,8 +146,17 @@ impl BackupService {
             last = archive.verification().await?;
         }
         let Some(last) = last else { return Ok(None) };
+        // A restore pins the archive only while it stages, not while it waits for its founder.
+        let is_read = self
+            .node
+            .backups()
+            .await?
+            .restores
+            .iter()
+            .any(|job| job.is_running() && job.origin.archive == archive.id);
         // A superseded archive belongs to the cluster that was restored from it.
-        if std::mem::replace(pruned, last.at.into()) != last.at.into()
+        if !is_read
+            && std::mem::replace(pruned, last.at.into()) != last.at.into()
             && archive.superseded().await?.is_none()
         {
             match retention::prune(&archive, DAY * hub.backup.keep_days, self.now())

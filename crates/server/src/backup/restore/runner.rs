@@ -19,6 +19,8 @@ use crate::observe::codes;
 
 /// A job moves to another node when its founder has been unresponsive for this many failure timeouts.
 const FOUNDER_TIMEOUTS: u32 = 3;
+/// Staging starts over after a store outage, until this attempt has failed.
+const ATTEMPTS_MAX: u64 = 3;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
@@ -110,6 +112,11 @@ impl BackupService {
                     &codes::RESTORE_FAILED,
                     format!("the catalog refused the restored hub: {refusal}"),
                 )
+            }
+            Err(error @ BackupError::Archive(archive::Error::Unavailable(_)))
+                if job.attempt < ATTEMPTS_MAX =>
+            {
+                return Err(error);
             }
             Err(error) => error,
         };
