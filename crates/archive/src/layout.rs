@@ -41,9 +41,11 @@ impl Bucket {
         self.store.create(&path, first.clone()).await?;
         let overwrote = self.store.create(&path, Bytes::from_static(b"second")).await?;
         let found = self.store.get(&path).await?;
-        self.store.list("probes", "").await?;
-        self.store.delete(&path).await?;
-        if overwrote || found != Some(first) { Err(Error::NoCreateOnly) } else { Ok(()) }
+        let deleted = self.store.delete(&path).await;
+        if overwrote || found != Some(first) {
+            return Err(Error::NoCreateOnly);
+        }
+        self.store.list("probes", "").await.and(deleted)
     }
 
     /// Reads and verifies an object; `None` if it does not exist.
@@ -99,14 +101,16 @@ impl Bucket {
         Ok((Archive { bucket: self.clone(), id: id.to_owned(), lineage, partitions }, descriptor))
     }
 
-    /// Creates or updates a descriptor. An archive keeps its first start time.
+    /// Creates or updates a descriptor. An archive keeps its start time, and its hub's name from before a replacement.
     pub async fn describe(&self, mut descriptor: Descriptor) -> Result<(), Error> {
         let path = format!("archives/{}", descriptor.archive);
         let known = match self.find::<Descriptor>(&path).await {
             Err(Error::Corrupt { .. }) => None,
             known => known?,
         };
-        descriptor.started = known.as_ref().map_or(descriptor.started, |known| known.started);
+        if let Some(known) = &known {
+            (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
+        }
         if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
     }
 
