@@ -94,8 +94,8 @@ fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
     }
     if plan.under_replicated > 0 && !query.accept_single_copy {
         let detail = format!(
-            "{} partitions of {name:?} have fewer than {} replicas; wait, add nodes, or pass --accept-single-copy",
-            plan.under_replicated, plan.view.replicas_min
+            "{name:?} has fewer than {} replicas in {} of its partitions; wait, add nodes, or pass --accept-single-copy",
+            plan.view.replicas_min, plan.under_replicated
         );
         return Err(Problem::new(&codes::RESTORE_REFUSED, detail));
     }

@@ -52,17 +52,27 @@ pub(crate) fn sample_table<T: Clone + Serialize>(samples: &[T], count: u64, colu
     table.lines().flat_map(|line| ["  ", line, "\n"]).collect()
 }
 
+/// The latest restore point may also hold writes from after its time.
+fn point(requested: Option<&str>, at: &str) -> String {
+    match requested {
+        None | Some("latest") => format!("at its latest restore point, complete up to {at}"),
+        Some(_) => format!("at {at}"),
+    }
+}
+
 impl Diff {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { name, source, against_hub, against_at, samples } = self;
-        let start = api::diff_backup(
-            &name,
-            &api::DiffRequest { source: source.body(), against_hub, against_at, samples },
-        );
+        let request = api::DiffRequest { source: source.body(), against_hub, against_at, samples };
+        let start = api::diff_backup(&name, &request);
         let result = progress::run_task(&Client::of(global).dry_if(true), start, "comparing", global).await?;
         let diff = progress::part(&result, "diff", result.diff.as_ref())?;
-        let after = diff.against_at.as_ref().map_or_else(|| "now".to_owned(), |at| format!("at {at}"));
-        let mut text = format!("before  {name} at {}\nafter   {} {after}\n", diff.point.at, diff.against_hub);
+        let before = point(request.source.at.as_deref(), &diff.point.at);
+        let after = diff
+            .against_at
+            .as_ref()
+            .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
+        let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
         for (kind, found) in [("instances", &diff.instances), ("entities", &diff.entities)] {
             let api::Differences { unchanged, added, removed, changed, samples } = found;
             let count = removed + changed + added;

@@ -78,7 +78,9 @@ impl Thaw {
         let mut receipt = client.dry_if(true).send(self.plan()).await?;
         if receipt.reasons.is_empty() {
             global.hint(&format!("task hub {name} is not frozen"));
-        } else if !self.dry_run {
+            return output::print_done(&receipt.json, global).map(|()| Exit::Done);
+        }
+        if !self.dry_run {
             let attest_source_dead = receipt.supersedes.is_some();
             if attest_source_dead {
                 self.consent.check(&format!(

@@ -40,6 +40,8 @@ fn hub(planned: &api::PlannedRestore) -> String {
     let api::RestorePoint { hub, url, archive, at, retreat_ms, .. } = &planned.point;
     let target = if planned.replaces {
         ", replacing the live hub".to_owned()
+    } else if planned.hub == *hub {
+        String::new()
     } else {
         format!(" as the new hub {:?}", planned.hub)
     };

@@ -27,6 +27,9 @@ const WARNINGS: [&str; 5] = [
     "Instance retention and subscriptions are node settings and are not restored.",
 ];
 
+const LATEST_NOTE: &str =
+    "The latest restore point is complete up to the time shown, and may also hold later writes.";
+
 /// Restores that wait for the operator's confirmation.
 #[derive(Debug)]
 pub enum Prepared {
@@ -84,6 +87,7 @@ impl BackupService {
             plans.push(plan);
         }
         let mut shown = describe(&plans);
+        notes.extend(matches!(hubs[..], [(Selector { at: None, .. }, _)]).then(|| LATEST_NOTE.to_owned()));
         shown.warnings.extend(notes);
         if preview {
             for (((selector, _), plan), shown) in hubs.iter().zip(&plans).zip(&mut shown.hubs) {
@@ -139,6 +143,7 @@ impl BackupService {
             "Credentials are not imported; create new ones, or pass --with-credentials."
         };
         shown.warnings.push(credentials.to_owned());
+        shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
         shown.cluster = Some(PlannedClusterRestore {
             id: snapshot.cluster.clone(),
             saved_at: show_time(snapshot.at.into()),
@@ -236,9 +241,10 @@ fn consistency(plans: &[RestorePlan]) -> Option<String> {
     let cuts = || plans.iter().map(|plan| &plan.point.cut);
     let latest = cuts().map(|cut| cut.at).max().filter(|_| plans.len() > 1)?;
     let spread = cuts().map(|cut| latest.since(cut.at) + cut.retreat).max()?.as_nanos().div_ceil(1_000_000);
+    let spread = if spread == 0 { String::new() } else { format!("{spread} ms plus ") };
     let lag = if cuts().all(|cut| cut.at == latest) { "" } else { " and their upload lag" };
     Some(format!(
-        "Each hub is consistent in itself. Between hubs, order holds only to within {spread} ms plus the clock skew of the source nodes{lag}."
+        "Each hub is consistent in itself. Between hubs, order holds only to within {spread}the clock skew of the source nodes{lag}."
     ))
 }
 

@@ -28,10 +28,10 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "To remove the hub, first delete it with `outlast hub delete NAME`. Deletion can be undone until the hub is removed."
     }
-    Error CONFIRMATION_MISSING "OL-2006" "task hub removal was not confirmed" {
-        "Permanent removal requires the hub's name in the `confirm` parameter, which was missing or did not match."
+    Error CONFIRMATION_MISSING "OL-2006" "operation was not confirmed" {
+        "A destructive operation needs a confirmation, which was missing or did not match."
         "Nothing was changed."
-        "To destroy the hub's state permanently, repeat the request with `confirm=NAME`."
+        "Repeat it with the confirmation that the message names: `--yes`, `confirm=NAME` to remove a hub permanently, or `attest_source_dead=true` to thaw after a cluster restore."
     }
     Error INSTANCE_NOT_FOUND "OL-2010" "instance not found" {
         "The task hub has no instance with this id. Ids are case-sensitive."
