@@ -88,7 +88,8 @@ impl Restore {
             let verb = if replace { "overwrite" } else { "restore" };
             consent.check(&format!("{verb} {:?} with its state at {}", result.id, result.at))?;
             // A relative time must not move while the operator reads the preview.
-            request.source.at = request.source.at.map(|_| result.at.clone());
+            request.source.at =
+                request.source.at.map(|at| if at.contains("ago") { result.at.clone() } else { at });
             request.dry_run = false;
             result = send(&request, global).await?;
         }
