@@ -48,6 +48,6 @@ fn another_node_finishes_the_restore_of_a_lost_founder() {
     drop(waiting);
     cluster.kill(2);
     unblock();
-    cluster.ask_until(0, &words("backup restores"), |listed| listed["restores"][0]["stage"] == "done");
+    cluster.ask_until(0, &words("backup restores"), |listed| listed["restores"][0]["state"] == "done");
     assert_eq!(instances(cluster.nodes[0].server(), "orders"), ["first"]);
 }
