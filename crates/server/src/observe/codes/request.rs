@@ -311,7 +311,7 @@ super::codes! { REQUEST_CODES
     Error NODES_OLDER "OL-2085" "operation requires a newer cluster version" {
         "The operation needs a feature that not all nodes are known to support: a node runs an older release, or is unreachable and might."
         "Nothing was changed. Other operations keep working, because adjacent releases are compatible."
-        "Upgrade all nodes to the same release, and wait until `outlast node list` shows that all are reachable."
+        "Upgrade all nodes to the same release, and wait until `outlast node list` shows that all are reachable. If the upgrade is held, run `outlast upgrade finalize`."
     }
     Error REPLICAS_STAY "OL-2086" "replica move or rebuild is blocked" {
         "A precondition for moving or rebuilding the replica is not met. The message gives the reason."
