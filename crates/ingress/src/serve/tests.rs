@@ -67,6 +67,10 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_partitions_without_leader", "as above"),
     ("outlast_nodes_silent", "a node alone hears itself"),
     ("outlast_certificate_ends_timestamp_seconds", "a node alone shows none: below one does"),
+    ("outlast_backup_rpo_seconds", "backup is not enabled in this run"),
+    ("outlast_backup_problem", "as above"),
+    ("outlast_backup_log_bytes_total", "as above"),
+    ("outlast_backup_gaps_total", "as above"),
 ];
 
 async fn start() -> Server {
