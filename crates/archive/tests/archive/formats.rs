@@ -20,7 +20,7 @@ use engine::partition::maintenance::{AdoptLineage, ArchiveProgress, Barrier, Mai
 use engine::rows::WorkingSet;
 use prost::Message;
 
-use crate::support::{MemoryStore, Objects, no_rows, sample, time, wait};
+use crate::support::{MemoryStore, Objects, in_memory, sample, time, wait};
 
 #[expect(clippy::disallowed_methods, reason = "golden files are in the source tree")]
 fn golden(name: &str, current: &Objects) -> Objects {
@@ -97,7 +97,7 @@ fn check_log<E: Message>(
     entries: impl IntoIterator<Item = E>,
     apply: fn(&mut WorkingSet, LogId, &E),
 ) {
-    let (mut rows, mut lines) = (no_rows(), Objects::new());
+    let (mut rows, mut lines) = (WorkingSet::new(), Objects::new());
     for (index, entry) in (1..).zip(entries) {
         apply(&mut rows, LogId { term: 1, index }, &entry);
         lines.insert(format!("{index:02}/entry"), entry.encode_to_vec().into());
@@ -161,7 +161,9 @@ fn maintenance_entries_and_their_rows_keep_their_bytes() {
     ];
     let entries =
         commands.map(|command| Entry { at: time(20).into(), edition: BACKUP_SINCE, command: Some(command) });
-    check_log("partition.txt", entries, |rows, id, entry| drop(engine::partition::apply(rows, id, entry)));
+    check_log("partition.txt", entries, |rows, id, entry| {
+        in_memory(rows, |rows| engine::partition::try_apply(rows, id, entry));
+    });
 }
 
 #[test]
@@ -196,7 +198,7 @@ fn catalog_entries_and_their_rows_keep_their_bytes() {
     ];
     let entries = commands.map(|command| catalog::Entry { at: time(20).into(), command: Some(command) });
     check_log("catalog.txt", entries, |rows, id, entry| {
-        let effects = catalog::apply(rows, id, entry);
+        let effects = in_memory(rows, |rows| catalog::try_apply(rows, id, entry));
         assert!(
             !matches!(effects.last(), Some(catalog::Effect::Reply(catalog::Reply::Refused(_)))),
             "{id}: {effects:?}"

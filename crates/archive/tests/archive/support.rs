@@ -15,7 +15,7 @@ use engine::id::{InstanceId, LogId};
 use engine::partition::command::{Command, Entry, RaiseEpoch, ReceiveMessages, StartOrchestration};
 use engine::partition::maintenance::{ArchiveProgress, Barrier, Maintain, Operation};
 use engine::partition::view;
-use engine::rows::{Key, Range, WorkingSet};
+use engine::rows::{Needs, WorkingSet};
 use engine::time::Timestamp;
 use futures_util::FutureExt;
 use platform::Disk;
@@ -124,11 +124,16 @@ fn disk() -> Arc<dyn Disk> {
     Arc::new(SimDisk::new(1))
 }
 
-pub(crate) fn no_rows() -> WorkingSet {
-    let [from, to] = [&[][..], &[u8::MAX; 64]].map(|key| Key::from_bytes(Bytes::from_static(key)));
-    let mut rows = WorkingSet::new();
-    rows.load_range(&Range { from, to, limit: usize::MAX }, Vec::new()).unwrap();
-    rows
+/// Runs a view or applies an entry on a working set that is the whole state, so that whatever it lacks is absent.
+pub(crate) fn in_memory<T>(rows: &mut WorkingSet, run: impl Fn(&mut WorkingSet) -> Result<T, Needs>) -> T {
+    loop {
+        let needs = match run(rows) {
+            Ok(value) => return value,
+            Err(needs) => needs,
+        };
+        needs.keys.iter().for_each(|key| rows.load(key.clone(), None).expect("nothing is decoded"));
+        needs.ranges.iter().for_each(|range| rows.load_range(range, Vec::new()).expect("nothing is decoded"));
+    }
 }
 
 /// A partition's only replica.
@@ -145,14 +150,13 @@ pub(crate) struct Leader {
 impl Leader {
     /// The last log index and its state digest.
     pub(crate) fn state(&self) -> (u64, u64) {
-        let meta = view::meta(&self.rows).unwrap();
-        (meta.applied.index, meta.digest)
+        view::meta(&self.rows).map_or((0, 0), |meta| (meta.applied.index, meta.digest))
     }
 
     pub(crate) fn commit(&mut self, second: i64, command: Command) -> &mut Self {
         let entry = Entry { at: time(second).into(), edition: BACKUP_SINCE, command: Some(command) };
         let id = LogId { term: 1, index: self.state().0 + 1 };
-        engine::partition::apply(&mut self.rows, id, &entry);
+        in_memory(&mut self.rows, |rows| engine::partition::try_apply(rows, id, &entry));
         self.pending.push(LogEntry { term: 1, data: entry.encode_to_vec().into() });
         self.digests.insert(id.index, self.state().1);
         self
@@ -246,7 +250,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         let mut leader = Leader {
             archive,
             partition,
-            rows: no_rows(),
+            rows: WorkingSet::new(),
             pending: Vec::new(),
             progress: ArchiveProgress::default(),
             digests: BTreeMap::new(),

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use engine::catalog::backup::{RestoreJob, RestoreStage, backups};
 use engine::catalog::{self, Command, CreateHub, Effect, Entry, Placed, RaiseEdition, RegisterNode, Reply};
 use engine::id::{HubId, LogId};
-use engine::rows::WorkingSet;
+use engine::rows::{Needs, WorkingSet};
 
 use super::tasks::{Run, until};
 use crate::checkers::backup::Violation::{FencesRise, RestoreEndsInOneLineage};
-use crate::checkers::reference::{LOADED, all_rows};
+use crate::checkers::reference::{all_rows, in_memory};
 use crate::cluster::process::HUB;
 use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
@@ -35,7 +35,7 @@ pub(super) fn definition(name: &str, partitions: u32) -> CreateHub {
 impl<'a> Catalog<'a> {
     /// A catalog with the founders and the source hub.
     pub(super) fn new(run: &'a Run) -> Result<Self, Violation> {
-        let catalog = Self { run, rows: RefCell::new(all_rows(Vec::new())), late: RefCell::default() };
+        let catalog = Self { run, rows: RefCell::default(), late: RefCell::default() };
         let nodes = FOUNDERS.map(|id| {
             Command::RegisterNode(RegisterNode {
                 name: format!("node-{id}"),
@@ -55,9 +55,13 @@ impl<'a> Catalog<'a> {
         Ok(catalog)
     }
 
+    fn view<T>(&self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+        in_memory(&mut self.rows.borrow_mut(), |rows| view(rows))
+    }
+
     /// The newest restore.
     pub(super) fn job(&self) -> Option<RestoreJob> {
-        backups(&self.rows.borrow()).expect(LOADED).restores.pop()
+        self.view(backups).restores.pop()
     }
 
     pub(super) fn must_apply(&self, command: Command) -> Result<(), Violation> {
@@ -91,7 +95,7 @@ impl<'a> Catalog<'a> {
     fn apply(&self, command: Command) -> Result<bool, Violation> {
         let id = LogId { term: 1, index: self.run.next_number() + 1 };
         let entry = Entry { at: self.run.time().into(), command: Some(command) };
-        let effects = catalog::apply(&mut self.rows.borrow_mut(), id, &entry);
+        let effects = in_memory(&mut self.rows.borrow_mut(), |rows| catalog::try_apply(rows, id, &entry));
         let refusal = effects.iter().find(|effect| matches!(effect, Effect::Reply(Reply::Refused(_))));
         self.run.trace(format_args!("catalog {:?}: refusal {refusal:?}", entry.command));
         // These checks include that replica ids never repeat.
@@ -104,8 +108,8 @@ impl<'a> Catalog<'a> {
 
     /// The target name leads to the new hub exactly when the job is done, and a replaced hub is kept and frozen.
     pub(super) fn restore_ends_in_one_lineage(&self) -> Result<(), Violation> {
-        let (Some(job), rows) = (self.job(), self.rows.borrow()) else { return Ok(()) };
-        let id_of = |name: &str| catalog::hub(&rows, name).expect(LOADED).map_or(0, |hub| hub.id.0);
+        let Some(job) = self.job() else { return Ok(()) };
+        let id_of = |name: &str| self.view(|rows| catalog::hub(rows, name)).map_or(0, |hub| hub.id.0);
         let (is_done, named) = (job.stage() == RestoreStage::Done, id_of(&job.hub.name));
         RestoreEndsInOneLineage.require(named == if is_done { job.id } else { job.replaces }, || {
             format!("hub {named} has the name of {job:?}")
@@ -121,7 +125,7 @@ impl<'a> Catalog<'a> {
             format!("the replaced hub is running or gone: {job:?}")
         })?;
         let [old, new] =
-            [HUB, HubId(job.id)].map(|hub| catalog::lease(&rows, hub).expect(LOADED).map(|it| it.epoch));
+            [HUB, HubId(job.id)].map(|hub| self.view(|rows| catalog::lease(rows, hub)).map(|it| it.epoch));
         FencesRise.require(new > old, || format!("lease epoch {new:?} replaces {old:?}"))
     }
 }

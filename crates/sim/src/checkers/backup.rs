@@ -5,7 +5,7 @@ use engine::partition::invariants;
 use engine::partition::view::{self, Meta};
 use engine::rows::WorkingSet;
 
-use super::reference::{LOADED, Reference};
+use super::reference::Reference;
 use crate::violation::{self, require};
 
 type Checked = Result<(), violation::Violation>;
@@ -58,9 +58,9 @@ pub(crate) fn archive_is_committed(reference: &Reference, first: u64, segment: &
 
 /// `staged` holds the rows of a table file that was staged up to `index`.
 pub(crate) fn replay_matches_live(reference: &Reference, index: u64, staged: &WorkingSet) -> Checked {
-    let (meta, live) = (view::meta(staged).expect(LOADED), &reference.states[&index].meta);
+    let (meta, live) = (view::meta(staged).ok(), &reference.states[&index].meta);
     let unsound = invariants::check(staged);
-    Violation::ReplayMatchesLive.require(meta == *live && unsound.is_none(), || {
+    Violation::ReplayMatchesLive.require(meta.as_ref() == Some(live) && unsound.is_none(), || {
         format!("broken row invariant: {unsound:?}; staged {meta:?}, live {live:?}")
     })
 }

@@ -10,7 +10,7 @@ use engine::id::{LogId, PartitionId};
 use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{self, Channel, Maintenance, Operation};
 use engine::partition::view;
-use engine::rows::{Key, Range, WorkingSet};
+use engine::rows::{Key, Needs, Range, WorkingSet};
 use prost::Message;
 use replication::testing::memory_log::proposed;
 use server::partition::messages::Perform;
@@ -19,8 +19,6 @@ use storage::GroupLog;
 use super::backup::Violation::FrozenHasNoEffects;
 use crate::cluster::queue::ProcessId;
 use crate::violation::Violation;
-
-pub(crate) const LOADED: &str = "every row is in memory";
 
 /// The term of an entry in the WAL. Decoding skips the other fields.
 #[derive(Message)]
@@ -52,7 +50,7 @@ pub struct Reference {
     settled: BTreeMap<ProcessId, u64>,
 }
 
-/// A working set that holds these rows and knows that there are no others.
+/// A working set that holds these rows, for checks that scan all of them.
 pub(crate) fn all_rows(rows: Vec<(Key, Bytes)>) -> WorkingSet {
     let [from, to] = [&[][..], &[u8::MAX; 64]].map(|key| Key::from_bytes(Bytes::from_static(key)));
     let mut all = WorkingSet::new();
@@ -60,12 +58,24 @@ pub(crate) fn all_rows(rows: Vec<(Key, Bytes)>) -> WorkingSet {
     all
 }
 
+/// Runs a view or applies an entry on a working set that is the whole state, so that whatever it lacks is absent.
+pub(crate) fn in_memory<T>(rows: &mut WorkingSet, run: impl Fn(&mut WorkingSet) -> Result<T, Needs>) -> T {
+    loop {
+        let needs = match run(rows) {
+            Ok(value) => return value,
+            Err(needs) => needs,
+        };
+        needs.keys.iter().for_each(|key| rows.load(key.clone(), None).expect("nothing is decoded"));
+        needs.ranges.iter().for_each(|range| rows.load_range(range, Vec::new()).expect("nothing is decoded"));
+    }
+}
+
 impl Reference {
-    pub(crate) fn new(rows: WorkingSet, partitions: u32) -> Self {
-        let index = view::meta(&rows).expect(LOADED).applied.index;
+    pub(crate) fn new(mut rows: WorkingSet, partitions: u32) -> Self {
+        let index = in_memory(&mut rows, |rows| view::meta(rows)).applied.index;
         let mut reference =
             Self { rows, partitions, states: BTreeMap::new(), last_command: 0, settled: BTreeMap::new() };
-        reference.record(index, LogEntry::default());
+        reference.record(index, &LogEntry::default());
         reference
     }
 
@@ -75,14 +85,16 @@ impl Reference {
         (*index, state)
     }
 
-    fn record(&mut self, index: u64, entry: LogEntry) {
-        let channel = |peer| maintenance::channel(&self.rows, PartitionId(peer)).expect(LOADED);
-        let state = State {
-            entry,
-            meta: view::meta(&self.rows).expect(LOADED),
-            maintenance: maintenance::maintenance(&self.rows).expect(LOADED),
-            channels: (0..self.partitions).map(channel).collect(),
-        };
+    fn record(&mut self, index: u64, entry: &LogEntry) {
+        let state = in_memory(&mut self.rows, |rows| {
+            let channels = (0..self.partitions).map(|peer| maintenance::channel(rows, PartitionId(peer)));
+            Ok(State {
+                entry: entry.clone(),
+                meta: view::meta(rows)?,
+                maintenance: maintenance::maintenance(rows)?,
+                channels: channels.collect::<Result<_, _>>()?,
+            })
+        });
         self.states.insert(index, state);
     }
 
@@ -136,10 +148,11 @@ impl Reference {
             {
                 self.last_command = index;
             }
-            engine::partition::apply(&mut self.rows, LogId { term, index }, &entry);
-            self.rows.take_writes();
+            in_memory(&mut self.rows, |rows| {
+                engine::partition::try_apply(rows, LogId { term, index }, &entry)
+            });
         }
-        self.record(index, LogEntry { term, data });
+        self.record(index, &LogEntry { term, data });
         Ok(())
     }
 }
