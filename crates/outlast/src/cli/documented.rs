@@ -50,18 +50,17 @@ fn commands(page: &str) -> Vec<Shown<'_>> {
 /// The words of a command as a shell has them, with a value for each that stands for one.
 pub(super) fn words(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
-    for (number, part) in command.split('\'').enumerate() {
-        let is_quoted = number % 2 == 1;
-        let pieces = part.split(|character: char| !is_quoted && character == ' ');
-        for (place, piece) in pieces.enumerate() {
-            if place > 0 {
-                words.push(String::new());
-            }
-            words.last_mut().expect("there is one").push_str(piece);
+    let mut quote = None;
+    for character in command.chars() {
+        match (quote, character) {
+            (None, '\'' | '"') => quote = Some(character),
+            (None, ' ') => words.push(String::new()),
+            (Some(open), _) if open == character => quote = None,
+            _ => words.last_mut().expect("the list starts with one word").push(character),
         }
     }
     words.retain(|word| !word.is_empty());
-    let stands_for_number = ["NUMBER", "SECONDS", "DURATION", "PARTITION"];
+    let stands_for_number = ["ID", "NUMBER", "SECONDS", "DURATION", "PARTITION"];
     words
         .iter_mut()
         .filter(|word| stands_for_number.contains(&word.as_str()))
