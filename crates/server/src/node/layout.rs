@@ -312,7 +312,10 @@ mod tests {
         let placed =
             async || first.node.layout_for(&wanted).await.expect("an answer").first_placements(1, &wanted);
         let refused = placed().await.expect_err("nobody could lead it").to_string();
-        assert!(refused.ends_with(r#"1 of 3 are left: "node-2" is silent, "node-3" is silent"#), "{refused}");
+        assert!(
+            refused.ends_with(r#"1 of 3 nodes are eligible: "node-2" is silent, "node-3" is silent"#),
+            "{refused}"
+        );
 
         let second = open(&net, (2, "none"), &platform::fault::SimDisk::new(2)).await;
         // It looks only while it is polled, so its patience does not run out on a machine that is busy.
