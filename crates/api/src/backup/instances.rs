@@ -52,6 +52,7 @@ pub struct PurgeRecord {
 /// Request to restore one instance or entity into a running task hub.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct InstanceRestoreRequest {
     /// Instance or entity ID.
     pub id: String,

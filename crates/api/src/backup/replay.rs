@@ -51,6 +51,7 @@ wire_names!(ReplayKind {
 /// Selects archived commands and the task hub that receives them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplayRequest {
     /// Start of the window, exclusive. By default the exact point to which the hub was restored.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -262,13 +262,7 @@ impl Config {
     pub(super) fn from_values(values: &Values) -> Self {
         let read = Read(values);
         Self {
-            node: Node {
-                data_dir: read.text("node.data_dir").into(),
-                drain_timeout: read.time("node.drain_timeout"),
-                witness: read.flag("node.witness"),
-                catch_up_bytes_max: read.bytes("node.catch_up_bytes_max"),
-                witness_bytes_max: read.bytes("node.witness_bytes_max"),
-            },
+            node: read_node(&read),
             location: Location {
                 fault_domain: read.place("location.fault_domain"),
                 upgrade_domain: read.place("location.upgrade_domain"),
@@ -412,6 +406,16 @@ fn refused_bind(key: &str, address: SocketAddr) -> String {
         "refusing to listen on {address} ({key}): it would be exposed without TLS or \
          authentication; set tls.certificate and tls.key, or {instead}"
     )
+}
+
+fn read_node(read: &Read<'_>) -> Node {
+    Node {
+        data_dir: read.text("node.data_dir").into(),
+        drain_timeout: read.time("node.drain_timeout"),
+        witness: read.flag("node.witness"),
+        catch_up_bytes_max: read.bytes("node.catch_up_bytes_max"),
+        witness_bytes_max: read.bytes("node.witness_bytes_max"),
+    }
 }
 
 fn read_log(read: &Read<'_>) -> Log {

@@ -58,6 +58,7 @@ impl Partition {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm per query")]
     pub(super) fn answer(&mut self, question: &Query) -> Result<QueryResult, Halt> {
         Ok(match question {
             Query::Here(question) => QueryResult::Here(Box::new(self.answer(question)?), self.as_of()?),

@@ -97,6 +97,7 @@ pub struct ExportedInstance {
 
 /// An event of the history or the inbox.
 #[derive(Clone, PartialEq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a stored format")]
 pub struct ExportedEvent {
     #[prost(message, required, tag = "1")]
     pub(super) event: HistoryEvent,

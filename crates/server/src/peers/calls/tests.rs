@@ -295,6 +295,10 @@ fn members() -> QueryResult {
     QueryResult::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
 }
 
+fn lease_change() -> LeaseChange {
+    LeaseChange { epoch: 3, from: "west".to_owned(), ..LeaseChange::default() }
+}
+
 fn answers() -> Vec<QueryResult> {
     let tasks = OpenTasks { activities: 1, children: 2, timers: 3, calls: 4, locks: 5 };
     let reason = || "why".to_owned();
@@ -353,11 +357,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Nodes(CHARTER, vec![node()]),
         QueryResult::Placements(vec![placement()]),
         QueryResult::Leases(vec![lease()]),
-        QueryResult::LeaseChanges(vec![LeaseChange {
-            epoch: 3,
-            from: "west".to_owned(),
-            ..LeaseChange::default()
-        }]),
+        QueryResult::LeaseChanges(vec![lease_change()]),
         QueryResult::Fitness(fitness()),
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
