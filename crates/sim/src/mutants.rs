@@ -59,6 +59,9 @@ pub fn all() -> Vec<Mutant> {
 /// Seeded bugs that few seeds find, and one that did. A change of what is simulated makes other runs of the seeds:
 /// the search then goes through all of them, and says which to write here.
 const FOUND_BY: &[(&str, u64)] = &[
+    ("pins-ignored", 9),
+    ("unarchived-entries-compacted", 6),
+    ("snapshot-before-gap-used", 2),
     ("mailbox-reordered", 162),
     ("leader-replaced-by-way-of-four", 167),
     ("silent-voter-waits-for-all", 55),

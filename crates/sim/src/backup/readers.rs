@@ -13,7 +13,7 @@ use platform::fault::SimDisk;
 use storage::Tables;
 
 use super::tasks::Run;
-use crate::checkers::backup::Violation::{AdvertisedCutsRestore, BackupCatchesUp};
+use crate::checkers::backup::Violation::{AdvertisedCutsRestore, BackupCatchesUp, ReplayMatchesLive};
 use crate::checkers::backup::{cursors_agree, replay_matches_live};
 use crate::checkers::reference::all_rows;
 use crate::cluster::process::{staged_path, tables_options};
@@ -33,6 +33,8 @@ impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         if matches!(error, Error::Unavailable(_)) {
             Self::Retry
+        } else if matches!(error, Error::Inconsistent(_)) {
+            ReplayMatchesLive.because(error).into()
         } else {
             AdvertisedCutsRestore.because(error).into()
         }
