@@ -44,7 +44,11 @@ impl<T> Request<T> {
     /// Omits unset parameters and flags, which an older server would reject if it did not know them.
     pub(crate) fn with_query<Q: Serialize>(self, query: &Q) -> Self {
         let fields = serde_json::to_value(query).expect("query types serialize to JSON");
-        let pairs = fields.as_object().into_iter().flatten().filter_map(|(name, value)| match value {
+        let repeated = fields.as_object().into_iter().flatten().flat_map(|(name, value)| {
+            let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            values.iter().map(move |value| (name, value))
+        });
+        let pairs = repeated.filter_map(|(name, value)| match value {
             Value::Null | Value::Bool(false) => None,
             Value::String(text) => Some(format!("{name}={}", percent_encode(text))),
             other => Some(format!("{name}={}", percent_encode(&other.to_string()))),
@@ -176,6 +180,8 @@ mod tests {
         assert_eq!(show_instance("h", "a/b ü~").target(), "/api/v1/hubs/h/instances/a%2Fb%20%C3%BC~");
         let query = InstanceQuery { prefix: Some("a&b+".to_owned()), limit: Some(5), ..Default::default() };
         assert_eq!(list_instances("h", &query).query, "limit=5&prefix=a%26b%2B");
+        let query = InstanceQuery { tag: vec!["a=1,2".to_owned(), "b".to_owned()], ..Default::default() };
+        assert_eq!(list_instances("h", &query).query, "tag=a%3D1%2C2&tag=b");
     }
 
     #[test]

@@ -403,7 +403,7 @@ pub struct AsOf {
     pub missing: Vec<u32>,
 }
 
-/// Filters and pages a list of instances.
+/// Filters and pages a list of instances. All filters must match, and text is case-sensitive.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -413,12 +413,30 @@ pub struct InstanceQuery {
     pub status: Option<String>,
     /// Instance ID prefix.
     pub prefix: Option<String>,
+    /// Text anywhere in the instance ID.
+    pub id_contains: Option<String>,
+    /// Exact orchestration name.
+    pub name: Option<String>,
+    /// Exact orchestration version. Empty selects instances without a version.
+    pub version: Option<String>,
+    /// `key=value`, or `key` for any value. Repeat the parameter to require several tags.
+    #[serde(default)]
+    #[param(required = false, max_items = 64)]
+    pub tag: Vec<String>,
+    /// Text anywhere in the custom status.
+    pub custom_status: Option<String>,
     /// Created at or after this time (RFC 3339).
     #[param(format = DateTime)]
     pub created_from: Option<String>,
     /// Created before this time (RFC 3339).
     #[param(format = DateTime)]
     pub created_before: Option<String>,
+    /// Last changed or finished at or after this time (RFC 3339).
+    #[param(format = DateTime)]
+    pub updated_from: Option<String>,
+    /// Last changed or finished before this time (RFC 3339).
+    #[param(format = DateTime)]
+    pub updated_before: Option<String>,
     /// Include inputs, outputs and custom statuses.
     #[serde(default)]
     #[param(required = false)]

@@ -28,6 +28,7 @@ mod node;
 mod partitions;
 mod problem;
 mod schedules;
+mod search;
 mod singletons;
 mod specification;
 mod upgrade;
@@ -46,6 +47,7 @@ pub use node::*;
 pub use partitions::*;
 pub use problem::*;
 pub use schedules::*;
+pub use search::*;
 pub use singletons::*;
 pub use specification::*;
 pub use upgrade::*;
@@ -68,6 +70,7 @@ pub fn operations() -> Vec<Operation> {
         node::operations(),
         partitions::operations(),
         schedules::operations(),
+        search::operations(),
         singletons::operations(),
         specification::operations(),
         upgrade::operations(),

@@ -1,0 +1,135 @@
+//! Counts and bulk actions over the instances that match an [`InstanceQuery`].
+//!
+//! Each request does a bounded amount of work. Repeat it with `cursor` until `next` is absent, and add up the
+//! results.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::client::operations;
+use crate::json::wire_names;
+use crate::{AsOf, InstanceQuery, Status};
+
+operations! {
+    /// Counts matching instances. Ignores `limit` and `values`.
+    fn count_instances(hub: &str) -> InstanceCount = GET "/api/v1/hubs/{hub}/instance-count", query: InstanceQuery;
+    /// Applies an action to the next `limit` matching instances, or previews it.
+    fn act_on_instances(hub: &str) -> BulkResult =
+        POST "/api/v1/hubs/{hub}/instance-actions", query: InstanceQuery, body: BulkRequest;
+}
+
+/// The number of matches in the part of a hub that one request searched.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct InstanceCount {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Matches found by this request.
+    pub count: u64,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
+    /// Pass as `cursor` to count the rest. Absent when the count is complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// An operation that can be applied by filter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum BulkAction {
+    /// Suspends pending and running instances.
+    #[default]
+    Suspend,
+    /// Resumes suspended and stuck instances.
+    Resume,
+    /// Terminates unfinished instances.
+    Terminate,
+    /// Retries the failed steps of failed instances.
+    Rewind,
+    /// Restarts finished instances.
+    Restart,
+    /// Purges finished instances.
+    Purge,
+}
+
+wire_names!(BulkAction {
+    Suspend: "suspend",
+    Resume: "resume",
+    Terminate: "terminate",
+    Rewind: "rewind",
+    Restart: "restart",
+    Purge: "purge"
+});
+
+impl BulkAction {
+    /// All actions.
+    pub const ALL: [Self; 6] =
+        [Self::Suspend, Self::Resume, Self::Terminate, Self::Rewind, Self::Restart, Self::Purge];
+
+    /// Whether the action applies to an instance in this state.
+    pub fn applies_to(self, status: Status, is_stuck: bool) -> bool {
+        match self {
+            Self::Suspend => matches!(status, Status::Pending | Status::Running),
+            Self::Resume => status == Status::Suspended || is_stuck,
+            Self::Terminate => !status.is_final(),
+            Self::Rewind => status == Status::Failed,
+            Self::Restart | Self::Purge => status.is_final(),
+        }
+    }
+}
+
+/// Request to act on matching instances. Those to which the action does not apply are not matches.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BulkRequest {
+    /// The operation.
+    pub action: BulkAction,
+    /// Only count the matches. `limit` is ignored.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// For suspend, resume and rewind: recorded in each history. At most 1,024 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1024)]
+    pub reason: Option<String>,
+    /// For terminate: the output of each instance, any JSON value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Value>)]
+    pub output: Option<Box<RawValue>>,
+    /// Include sub-orchestrations, matching or not. Defaults to true for terminate and false for purge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recursive: Option<bool>,
+    /// For rewind: also retry steps that failed while other branches continued.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub all_failures: Option<bool>,
+}
+
+/// The result of one request of a bulk action or its preview.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BulkResult {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Matches found by this request.
+    pub matched: u64,
+    /// How many of them were changed. 0 in a dry run.
+    pub changed: u64,
+    /// The matches for which the action failed.
+    pub failures: Vec<BulkFailure>,
+    /// Only instances created before this time match. Pass a preview's value as `created_before` to exclude
+    /// instances that were created after it.
+    pub created_before: String,
+    /// Pass as `cursor`, with the same filters and body, to continue. Absent at the end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// Why a bulk action failed for one instance.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BulkFailure {
+    /// Instance ID.
+    pub id: String,
+    /// Error code.
+    pub code: String,
+    /// Cause.
+    pub detail: String,
+}
