@@ -19,6 +19,7 @@ pub mod limits;
 pub mod mutants;
 pub mod partition;
 pub mod payload;
+pub mod recovery;
 pub mod rows;
 pub mod serving;
 pub mod time;
