@@ -3,7 +3,7 @@
 //! - [`group`]: the public API, one [`Group`] per replica.
 //! - [`types`], [`membership`], [`error`]: inputs, outputs, configurations and errors.
 //! - `driver`: drives raft-rs and holds back outputs until their writes are durable.
-//! - `log_store`, `format`: entries in memory and in the WAL.
+//! - `log_store`, `format`: entries in memory and in the WAL. [`stored`]: the log of a stopped replica.
 //! - `wire`, `validate`: message encoding and validation. `election`: seeded timeouts.
 //! - `corrupt_replica`, `recovering_replica`: recovery after certain or possible loss of log data.
 //! - [`mutants`]: seeded bugs. [`testing`]: an in-memory cluster that detects them.
@@ -20,6 +20,7 @@ mod log_store;
 pub mod membership;
 pub mod mutants;
 mod recovering_replica;
+pub mod stored;
 pub mod testing;
 pub mod types;
 mod validate;
