@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use platform::clock::Clock;
 use platform::entropy::Entropy;
-use storage::{GroupKey, Record, Usage, Wal};
+use storage::{GroupKey, GroupLog, Record, Usage, Wal};
+use tokio::sync::oneshot;
 
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
@@ -20,6 +21,8 @@ use crate::observe::pulse::{Limp, Pulse};
 use crate::partition::address::Address;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
+
+type ReadReply = oneshot::Sender<Result<Option<GroupLog>, storage::Error>>;
 
 /// A request to the WAL thread.
 #[derive(Debug)]
@@ -36,6 +39,8 @@ pub enum Job {
         /// a torn write.
         vouch: bool,
     },
+    /// See [`SharedLog::read`].
+    Read(GroupKey, ReadReply),
     /// A runner wrote inline: start watching for idleness.
     Watch,
     /// Close the log cleanly and end.
@@ -113,6 +118,15 @@ impl SharedLog {
     /// Queues a job for the WAL thread.
     pub fn send(&self, job: Job) {
         self.jobs.send(job);
+    }
+
+    /// Reads a group's durable log, including all appends queued so far. `None` if it has none or the WAL is closed.
+    ///
+    /// Appends of all groups wait meanwhile, and the read waits while the disk is full.
+    pub async fn read(&self, group: GroupKey) -> Result<Option<GroupLog>, storage::Error> {
+        let (reply, log) = oneshot::channel();
+        self.send(Job::Read(group, reply));
+        log.await.unwrap_or(Ok(None))
     }
 
     pub(crate) fn pulse(&self) -> &Pulse {
@@ -231,6 +245,8 @@ struct Batch {
     owners: Vec<(Address, u64)>,
     /// Each owner's group.
     groups: Vec<Option<GroupKey>>,
+    /// Served after the records are durable.
+    reads: Vec<(GroupKey, ReadReply)>,
 }
 
 struct Writer<'a> {
@@ -265,6 +281,7 @@ impl Writer<'_> {
                     batch.groups.push(records.first().map(Record::group));
                     batch.records.extend(records);
                 }
+                Job::Read(group, reply) => batch.reads.push((group, reply)),
                 Job::Watch => {}
                 Job::Close { done } => self.close = Some(done),
             }
@@ -296,6 +313,10 @@ impl Writer<'_> {
                 tracing::warn!(code = error.code(), %error, "stopped with a full disk; unacknowledged writes were discarded");
             }
             Err(error) => failed(open, &batch.owners, &error),
+        }
+        for (group, reply) in batch.reads {
+            self.shared.pulse.beat();
+            drop(reply.send(open.log.read_back(group)));
         }
         open.count();
     }
@@ -375,6 +396,7 @@ impl Writer<'_> {
                     self.refuse(&owner.clone());
                     self.waiting.push(job);
                 }
+                Job::Read(..) => self.waiting.push(job),
                 Job::Watch => {}
                 Job::Close { done } => self.close = Some(done),
             }

@@ -2,7 +2,7 @@
 //!
 //! - [`types`]: records, options and recovery results.
 //! - `wal`: [`Wal`], with append, sync and close. `index`: its in-memory state.
-//! - `scan`, `survey`, `open`: reading the log at startup.
+//! - `scan`, `survey`, `open`: reading the log at startup. `read_back`: reading one group later.
 //! - `recovery`: the decision table for gaps. `replay`: rebuilding each group's log.
 //! - `salvage`: recovering groups that lost only obsolete records.
 //! - `segment`, `recycle`: creating and reclaiming files.
@@ -12,6 +12,7 @@
 
 mod index;
 mod open;
+mod read_back;
 mod recovery;
 mod recycle;
 mod replay;

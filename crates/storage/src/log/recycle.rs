@@ -27,7 +27,7 @@ const LONG: u64 = 6;
 /// A group's latest records in one segment. Each carries the sequence number of its append, because if a
 /// later record is corrupt, the one found here is the superseded version.
 #[derive(Debug, Default)]
-struct Holding {
+pub(super) struct Holding {
     state: Option<(u64, Bytes)>,
     entries: BTreeMap<u64, (u64, Bytes)>,
 }
@@ -108,7 +108,7 @@ impl Wal {
         if groups.is_empty() {
             return Ok(Some(Vec::new()));
         }
-        let mut holdings = match self.holdings(groups) {
+        let mut holdings = match self.holdings(groups, self.oldest) {
             Err(Error::CorruptLog { .. }) => return Ok(None),
             read => read?,
         };
@@ -124,9 +124,9 @@ impl Wal {
         Ok(Some(records))
     }
 
-    fn holdings(&self, groups: &BTreeSet<GroupKey>) -> Result<BTreeMap<GroupKey, Holding>, Error> {
-        let oldest = segment::open(&*self.disk, &self.dir, self.oldest, Mode::Read)?;
-        let frames = scan(&segment::read(&oldest)?, self.oldest);
+    pub(super) fn holdings(&self, groups: &BTreeSet<GroupKey>, ordinal: u64) -> Result<BTreeMap<GroupKey, Holding>, Error> {
+        let file = segment::open(&*self.disk, &self.dir, ordinal, Mode::Read)?;
+        let frames = scan(&segment::read(&file)?, ordinal);
         let mut pages = Pages::new(&*self.disk, &self.dir);
         let mut holdings: BTreeMap<GroupKey, Holding> = BTreeMap::new();
         for whole in appends(&frames) {
@@ -182,7 +182,7 @@ impl Holding {
 }
 
 /// What is live of a group in segment `ordinal`; none if the segment does not hold it any more.
-fn carried(group: &Group, mut holding: Holding, ordinal: u64) -> Option<Carried> {
+pub(super) fn carried(group: &Group, mut holding: Holding, ordinal: u64) -> Option<Carried> {
     let written_since = |since: u64, (sequence, bytes): (u64, Bytes)| {
         (sequence >= since || mutants::active("replaced-record-carried-forward")).then_some(bytes)
     };
