@@ -16,6 +16,7 @@ use super::backlog::SendBacklog;
 use super::caller::Caller;
 use super::calls::{self, Malformed};
 use super::downloads::Downloads;
+use super::node_calls::Services;
 use super::pending_calls::{Called, PendingCalls};
 use super::request_ids::RequestIds;
 use super::route::Route;
@@ -43,6 +44,7 @@ pub struct Gateway {
     post: Arc<SendBacklog>,
     routing: Routing,
     asking: PendingCalls,
+    pub(super) services: Services,
     numbering: RequestIds,
     desk: WorkerRegistry,
     downloads: Downloads,
@@ -89,6 +91,7 @@ impl Gateway {
             post: Arc::new(SendBacklog::new(links)),
             routing: Routing::default(),
             asking,
+            services: Services::default(),
             numbering,
             desk: WorkerRegistry::default(),
             downloads: Downloads::default(),
@@ -282,7 +285,11 @@ impl Gateway {
     }
 
     pub(super) fn call(&self, node: NodeId, call: Call) -> Option<Called<'_>> {
-        self.asking.call(&self.post, node, call)
+        self.call_with(node, |number| Kind::Call(Call { call: number, ..call }))
+    }
+
+    pub(super) fn call_with(&self, node: NodeId, frame: impl FnOnce(u64) -> Kind) -> Option<Called<'_>> {
+        self.asking.call(&self.post, node, frame)
     }
 
     pub(super) fn begins(&self, key: Key, rank: Rank, address: &Address) {
@@ -332,7 +339,7 @@ impl Gateway {
     fn can_keep(&self, frame: &Frame) -> bool {
         self.agreed().hear(frame.agreed);
         frame.agreed <= self.agreed().edition()
-            || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_)))
+            || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_) | Kind::NodeCall(_)))
     }
 
     /// Another node asks something of a partition.
@@ -455,6 +462,7 @@ impl FrameHandler for Gateway {
                 self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
             }
             Some(Kind::Call(call)) => self.called(from, &call),
+            Some(Kind::NodeCall(call)) => self.accept_node_call(from, call),
             Some(Kind::Told(told)) => self.asking.told(from, told),
             Some(Kind::WorkerGone(gone)) => self.desk.far_gone(from, gone.worker),
             Some(Kind::Work(work)) => self.desk.work(from, work, |hub| self.hub(hub), &self.post),

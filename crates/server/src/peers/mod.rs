@@ -3,7 +3,7 @@
 //! - [`net`]: carries `transport` frames over TCP. [`calls`]: encodes requests and replies.
 //! - [`identity`]: node certificates and joining.
 //! - [`gateway`], `caller`: serve peers' calls to local partitions.
-//! - [`route`], [`routing`], `hold`: send calls to a partition's leader.
+//! - [`route`], [`routing`], `hold`: send calls to a partition's leader. `node_calls`: calls to a node itself.
 //! - `downloads`, [`bulk`]: limit large results and expensive calls.
 //! - [`work`]: dispatch to remote workers. `waits`: waits on remote instances.
 //!
@@ -20,6 +20,7 @@ pub mod hold;
 pub mod identity;
 mod limiter;
 pub mod net;
+mod node_calls;
 mod pending_calls;
 mod refusal;
 mod request_ids;

@@ -13,7 +13,7 @@ use platform::entropy::Entropy;
 use tokio::sync::oneshot;
 
 use super::backlog::SendBacklog;
-use crate::transport::frame::{Call, Kind, Told};
+use crate::transport::frame::{Kind, Told};
 
 /// Pending calls by number. Numbers are never reused within a process.
 #[derive(Debug, Default)]
@@ -46,15 +46,14 @@ impl PendingCalls {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends a call; `None`: it was not sent.
-    pub(super) fn call(&self, post: &SendBacklog, node: NodeId, mut call: Call) -> Option<Called<'_>> {
+    /// Sends the frame that is built from a new call number; `None`: it was not sent.
+    pub(super) fn call(&self, post: &SendBacklog, node: NodeId, frame: impl FnOnce(u64) -> Kind) -> Option<Called<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (told, receiver) = oneshot::channel();
         // Register before sending, so that a session ending in between fails this call.
         self.lock().insert(number, Open { node, told });
         let called = Called { asking: self, number, told: receiver };
-        call.call = number;
-        post.send_now(node, Kind::Call(call)).then_some(called)
+        post.send_now(node, frame(number)).then_some(called)
     }
 
     /// Completes a call with its reply.

@@ -17,7 +17,7 @@ pub struct Frame {
     /// What it says; `None`: something of a later version, to be ignored.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110"
     )]
     pub kind: Option<Kind>,
     /// The edition that its sender has heard all nodes to know; 0 from one of edition 3.
@@ -91,6 +91,22 @@ pub enum Kind {
     /// A seed has kept it, and lets nobody serve any more who acts by an older one.
     #[prost(message, tag = "21")]
     Began(Begun),
+    /// A request to the receiving node itself, answered with [`Told`]. Nodes before edition 5 ignore it.
+    #[prost(message, tag = "110")]
+    NodeCall(NodeCall),
+}
+
+/// A request to a node rather than to a partition's leader.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct NodeCall {
+    /// Returned in [`Told`].
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// Selects the handler, which defines the encoding of `body`. Numbers are never reused.
+    #[prost(uint32, tag = "2")]
+    pub service: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub body: Bytes,
 }
 
 /// A message between replicas of a group; `replication` validates it.
