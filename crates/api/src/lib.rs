@@ -27,6 +27,7 @@ mod leases;
 mod node;
 mod partitions;
 mod problem;
+mod recovery;
 mod schedules;
 mod search;
 mod singletons;
@@ -46,6 +47,7 @@ pub use leases::*;
 pub use node::*;
 pub use partitions::*;
 pub use problem::*;
+pub use recovery::*;
 pub use schedules::*;
 pub use search::*;
 pub use singletons::*;
@@ -69,6 +71,7 @@ pub fn operations() -> Vec<Operation> {
         leases::operations(),
         node::operations(),
         partitions::operations(),
+        recovery::operations(),
         schedules::operations(),
         search::operations(),
         singletons::operations(),

@@ -17,7 +17,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
     backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
-    lease, node, partition, schedule, serve, status, upgrade,
+    lease, node, partition, recovery, schedule, serve, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -155,6 +155,9 @@ pub(crate) enum Command {
     /// Back up task hubs, and verify and compare their backups
     #[command(subcommand)]
     Backup(backup::Backup),
+    /// Diagnose quorum loss, and follow recoveries
+    #[command(subcommand)]
+    Recovery(recovery::Recovery),
     /// Create and revoke credentials
     #[command(subcommand)]
     Credential(credential::Credential),

@@ -24,6 +24,7 @@ pub(crate) mod node;
 mod pages;
 pub(crate) mod partition;
 mod plan;
+pub(crate) mod recovery;
 mod restore;
 pub(crate) mod schedule;
 pub(crate) mod serve;
@@ -53,6 +54,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Entity(entity) => ask(entity.run(global)),
         Command::Events(events) => ask(events.run(global)),
         Command::Backup(backup) => ask(backup.run(global)),
+        Command::Recovery(recovery) => ask(recovery.run(global)),
         Command::Lease(lease) => ask(lease.run(global)),
         Command::Node(node) => ask(node.run(global)),
         Command::Partition(partition) => ask(partition.run(global)),

@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::commands::hint_dry_run;
 use crate::commands::node::hint_cached;
+use crate::commands::recovery::replicas::{Dump, Restart};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, cell, column, wide};
 
@@ -30,6 +31,10 @@ pub(crate) enum Partition {
     /// Find the partition and leader of an instance, entity, schedule or singleton. Works without catalog
     /// quorum
     Resolve(Resolve),
+    /// Show the Raft state, errors and last panic of each replica. Works without quorum
+    Dump(Dump),
+    /// Close a replica and open it again from its disk. Works without quorum
+    Restart(Restart),
     /// Transfer the leadership of a partition, and pin it for ten minutes
     MoveLeader {
         /// Task hub name
@@ -138,7 +143,7 @@ fn replicas(partition: &api::Partition) -> String {
 }
 
 /// A replica id. Those of witnesses are shortened to `w1`, `w2` and so on.
-fn number(replica: u64) -> String {
+pub(super) fn number(replica: u64) -> String {
     replica.checked_sub(WITNESSES_FROM).map_or_else(|| replica.to_string(), |number| format!("w{number}"))
 }
 
@@ -155,6 +160,8 @@ impl Partition {
             Self::Show { name, partition: None } => return list(&client, &name, global).await,
             Self::Show { name, partition: Some(partition) } => (api::show_partition(&name, partition), false),
             Self::Resolve(resolve) => return resolve.run(&client, global).await,
+            Self::Dump(dump) => return dump.run(global).await,
+            Self::Restart(restart) => return restart.run(global).await,
             Self::MoveLeader { name, partition, to } => {
                 (api::move_leader(&name, partition, &api::MoveLeaderQuery { to }), false)
             }

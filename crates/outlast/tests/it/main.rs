@@ -27,6 +27,7 @@ mod operator;
 mod payloads;
 mod program;
 mod python;
+mod recovery;
 mod released;
 mod rust;
 mod samples;

@@ -1,0 +1,207 @@
+//! Diagnosis of quorum loss, and troubleshooting of replicas. None of these operations needs a quorum.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::client::operations;
+use crate::json::wire_names;
+
+operations! {
+    /// Lists the partitions without a quorum, running recoveries and pending data-loss decisions.
+    fn show_recovery() -> RecoveryStatus = GET "/api/v1/recovery";
+    /// Returns the Raft state of every replica of a partition.
+    fn dump_partition(hub: &str, partition: u32) -> PartitionDiagnosis =
+        GET "/api/v1/hubs/{hub}/partitions/{partition}/dump";
+    /// Closes a replica and opens it again from its disk.
+    fn restart_replica(hub: &str, partition: u32) -> PartitionDiagnosis =
+        POST "/api/v1/hubs/{hub}/partitions/{partition}/restart", query: RestartReplicaQuery;
+}
+
+/// Quorum loss and recovery, as the responding node sees them.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RecoveryStatus {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Name of the responding node.
+    pub node: String,
+    /// Time of this status.
+    pub as_of: String,
+    /// The most urgent condition.
+    pub state: RecoveryState,
+    /// Names of the nodes that are unreachable or whose WAL has failed.
+    pub nodes_down: Vec<String>,
+    /// The partitions without a leader. The catalog comes first.
+    pub partitions: Vec<PartitionDiagnosis>,
+    /// Recoveries that are running or await a decision. Absent if the catalog is unavailable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recoveries: Option<Vec<OpenRecovery>>,
+    /// What to do, safest first.
+    pub next: Vec<NextStep>,
+}
+
+/// The most urgent condition of a cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RecoveryState {
+    /// Every partition has a leader.
+    Ok,
+    /// A partition has no leader, but quorum loss is not declared. This is normal during elections and startup.
+    NoLeader,
+    /// A partition or the catalog has lost its quorum.
+    QuorumLost,
+    /// A recovery is running.
+    Recovering,
+    /// A recovered partition is frozen until an operator or a handler decides about possible data loss.
+    DecisionPending,
+    /// The node has never read the catalog, or the state is newer than this client.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+wire_names!(RecoveryState {
+    Ok: "ok",
+    NoLeader: "no_leader",
+    QuorumLost: "quorum_lost",
+    Recovering: "recovering",
+    DecisionPending: "decision_pending",
+    Unknown: "unknown"
+});
+
+/// The Raft state of a partition or the catalog.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PartitionDiagnosis {
+    /// Task hub name. Absent for the catalog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hub: Option<String>,
+    /// Partition number.
+    pub partition: u32,
+    /// Name of the leader's node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// When the responding node first found the quorum missing; not before its own start. Absent unless quorum loss
+    /// is declared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_lost_since: Option<String>,
+    /// Whether a recovery from the reachable replicas would lose acknowledged writes. Absent while a quorum is
+    /// reachable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_loss: Option<DataLossRisk>,
+    /// The reason for `data_loss`, or for the missing leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub explanation: Option<String>,
+    /// The placed replicas, and any others that nodes still hold.
+    pub replicas: Vec<ReplicaDiagnosis>,
+}
+
+/// Whether a recovery would lose acknowledged writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DataLossRisk {
+    /// The survivors hold every committed entry.
+    Impossible,
+    /// The lost replicas may have committed entries that no survivor has.
+    Possible,
+    /// Committed entries are missing from the survivors.
+    Certain,
+    /// The evidence is incomplete or contradictory.
+    #[serde(other)]
+    Unknown,
+}
+
+wire_names!(DataLossRisk { Impossible: "impossible", Possible: "possible", Certain: "certain", Unknown: "unknown" });
+
+/// One replica, as its node reports it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaDiagnosis {
+    /// Replica ID.
+    pub replica: u64,
+    /// Name of its node.
+    pub node: String,
+    /// Whether it stores only the log.
+    pub witness: bool,
+    /// `leader`, `follower`, `candidate`, `learner`, `sealed`, `halted`, `corrupt`, `closed`, `stalled`, `missing` (its
+    /// node does not have it), `unreported` (its node is up but did not answer) or `unreachable`.
+    pub state: String,
+    /// Absent if its log could not be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<ReplicaLog>,
+    /// Why it is halted or closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The last panic while its node ran this partition. It survives restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_panic: Option<ReplicaPanic>,
+}
+
+/// What a replica holds.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaLog {
+    /// Rises with each recovery or restore.
+    pub lineage: u64,
+    /// Current Raft term.
+    pub term: u64,
+    /// First index that is not compacted.
+    pub first_index: u64,
+    /// Index of the last entry.
+    pub last_index: u64,
+    /// Term of the last entry.
+    pub last_term: u64,
+    /// Highest index known to be committed.
+    pub commit_index: u64,
+    /// Highest index applied to its rows.
+    pub applied_index: u64,
+    /// Highest index in its table file.
+    pub checkpoint_index: u64,
+    /// Replica IDs of the voters, including outgoing ones during a membership change.
+    pub voters: Vec<u64>,
+    /// Whether it may have lost acknowledged entries from the end of its log.
+    pub tail_unverified: bool,
+}
+
+/// A panic in the server.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaPanic {
+    /// When it happened.
+    pub at: String,
+    /// The message and the source location.
+    pub message: String,
+}
+
+/// A recovery that has not ended.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct OpenRecovery {
+    /// Recovery ID.
+    pub id: u64,
+    /// Task hub name.
+    pub hub: String,
+    /// Partition numbers.
+    pub partitions: Vec<u32>,
+    /// Its current stage.
+    pub stage: String,
+    /// Whether it waits for `recovery decide`.
+    pub decision_pending: bool,
+}
+
+/// A recommended action.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NextStep {
+    /// What to do, and when.
+    pub advice: String,
+    /// The command that does it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// Selects the replica to restart.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct RestartReplicaQuery {
+    /// ID or name of the replica's node. By default, the responding node.
+    pub on: Option<String>,
+    /// Check the request without changing anything.
+    #[serde(default)]
+    #[param(required = false)]
+    pub dry_run: bool,
+}

@@ -1,0 +1,1 @@
+//! Quorum loss: diagnosis and recovery.
