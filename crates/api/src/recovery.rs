@@ -109,7 +109,12 @@ pub enum DataLossRisk {
     Unknown,
 }
 
-wire_names!(DataLossRisk { Impossible: "impossible", Possible: "possible", Certain: "certain", Unknown: "unknown" });
+wire_names!(DataLossRisk {
+    Impossible: "impossible",
+    Possible: "possible",
+    Certain: "certain",
+    Unknown: "unknown"
+});
 
 /// One replica, as its node reports it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

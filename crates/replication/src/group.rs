@@ -15,6 +15,7 @@ use crate::driver::Driver;
 use crate::error::{Error, ProposeError};
 use crate::format::StateBytes;
 use crate::membership::Membership;
+use crate::summary::LogSummary;
 use crate::types::{Config, Input, LogId, Output, ReplicaId, Role};
 
 /// One replica of one replicated log.
@@ -88,6 +89,16 @@ impl Group {
     /// Why this replica stopped permanently, if it did.
     pub fn stopped(&self) -> Option<&str> {
         self.stopped.as_deref()
+    }
+
+    /// Describes the log, including entries whose write is still in flight.
+    pub fn summary(&self) -> LogSummary {
+        self.driver.summary()
+    }
+
+    /// Describes a stored log, sealed or not, as [`Self::open`] would find it.
+    pub fn summarize(key: GroupKey, log: &GroupLog, applied: LogId) -> Result<LogSummary, Error> {
+        Driver::summarize(key, log, applied)
     }
 
     /// Which replica this is.

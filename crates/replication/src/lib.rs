@@ -21,6 +21,7 @@ pub mod membership;
 pub mod mutants;
 mod recovering_replica;
 pub mod stored;
+mod summary;
 pub mod testing;
 pub mod types;
 mod validate;
@@ -31,6 +32,7 @@ pub use error::{Error, ProposeError, Refusal};
 pub use group::Group;
 pub use membership::{MemberChange, Membership};
 pub use recovering_replica::RecoveringReplica;
+pub use summary::LogSummary;
 pub use types::{
     CommittedEntry, Config, EntryKind, Event, Input, Limits, LogId, Outgoing, Output, ReplicaId, Role, Sum,
     SyncLevel,

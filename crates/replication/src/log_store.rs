@@ -93,6 +93,33 @@ impl LogStore {
             .any(|members| members.is_only_voter(replica))
     }
 
+    /// The membership at the compaction point, then the result of every later change, committed or not.
+    pub(crate) fn memberships(&self) -> Vec<(u64, Membership)> {
+        let mut all = vec![(self.compacted.index, self.base.clone())];
+        all.extend(self.changes.clone());
+        for (index, change) in self.changes_upto(u64::MAX) {
+            let before = all.last().filter(|(at, _)| *at < index);
+            let after =
+                before.zip(change).and_then(|((_, members), (change, _))| members.after(&change).ok());
+            all.extend(after.map(|members| (index, members)));
+        }
+        all
+    }
+
+    /// The first entry of each term after the compaction point.
+    pub(crate) fn term_starts(&self) -> Vec<LogId> {
+        let first = self.compacted.index + 1;
+        let overlapping = self.terms.iter().rposition(|start| start.index <= first).unwrap_or(0);
+        let forgotten = self.terms.iter().skip(overlapping).map(|start| (start.term, start.index.max(first)));
+        let mut starts: Vec<LogId> = Vec::new();
+        for (term, index) in forgotten.chain(self.entries.iter().map(|entry| (entry.term, entry.index))) {
+            if starts.last().is_none_or(|last| last.term != term) {
+                starts.push(LogId { term, index });
+            }
+        }
+        starts
+    }
+
     /// A state takes the place of the whole log.
     pub(crate) fn install(&mut self, id: LogId, members: Membership) {
         (self.compacted, self.forgotten, self.base) = (id, id, members);

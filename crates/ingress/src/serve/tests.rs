@@ -57,6 +57,8 @@ const UNMOVED: &[(&str, &str)] = &[
     ),
     ("outlast_partitions_in_doubt", "a torn write in a cluster: `it: broken_disk`"),
     ("outlast_catalog_older", "nodes that are put back: `believing_tests`"),
+    ("outlast_partitions_quorum_lost", "a single node is its own quorum: `it: recovery::diagnosis`"),
+    ("outlast_catalog_quorum_lost", "as above"),
     ("outlast_writes_queued", "a node alone leads all it has: `it: cluster`"),
     ("outlast_writes_undecided", "as above: `queued/store.rs`"),
     ("outlast_replica_messages_sent_total", "a node alone has nobody to write to: `node/cluster`"),

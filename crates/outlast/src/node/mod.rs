@@ -25,6 +25,8 @@ use crate::output::note;
 pub(crate) fn run(loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let data = loaded.config.node.data_dir.clone();
     install_log(&loaded, global)?;
+    let Platform { disk, clock, .. } = Platform::real();
+    server::partition::panics::install(disk, clock, &data);
     platform::real::raise_descriptors_max();
     let runtime = ingress::runtime(&mut tokio::runtime::Builder::new_multi_thread());
     let runtime =

@@ -23,7 +23,7 @@ use prost::Message as _;
 use raft::eraftpb::{Entry, HardState};
 use raft::{RawNode, ReadOnlyOption, StateRole};
 use storage::log::Tail;
-use storage::{GroupLog, Record};
+use storage::{GroupKey, GroupLog, Record};
 
 use super::Driver;
 use super::consistency::ConsistencyCheck;
@@ -38,6 +38,7 @@ use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
 use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
+use crate::summary::LogSummary;
 use crate::types::{Config, LogId, ReplicaId};
 use crate::wire::Haste;
 
@@ -53,6 +54,22 @@ impl Driver {
             None => created(&config, vec![Record::Opened { group: config.group }], UnverifiedTail::default()),
         };
         Self::of(config, opened, applied)
+    }
+
+    /// See [`crate::Group::summary`].
+    pub(crate) fn summary(&self) -> LogSummary {
+        let summary = LogSummary::of(self.node.store(), self.unverified);
+        LogSummary { term: self.term(), commit: self.commit().min(summary.last.index), ..summary }
+    }
+
+    /// See [`crate::Group::summarize`].
+    pub(crate) fn summarize(key: GroupKey, log: &GroupLog, applied: LogId) -> Result<LogSummary, Error> {
+        let config = Config::new(key, vec![ReplicaId(key.replica)]);
+        let opened = recovered(&config, GroupLog { sealed: false, ..log.clone() }, applied)?;
+        let mut summary = LogSummary::of(&opened.store, opened.unverified);
+        // Without a state record, the voters would be those of the placeholder above.
+        summary.memberships.retain(|_| log.state.is_some());
+        Ok(summary)
     }
 
     /// See [`crate::Group::open_blank`].

@@ -28,6 +28,7 @@ use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 use crate::partition::watch::Watchers;
 use crate::peers::bulk::Bulk;
+use crate::peers::fail_fast;
 use crate::peers::route::Route;
 use crate::peers::served_hub::{Claimed, ServedHub};
 use crate::peers::waits::Elsewhere;
@@ -622,7 +623,7 @@ impl Node {
 /// Runs to completion even if the caller leaves, because on a single node nothing else would close
 /// a deleted hub.
 async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
-    match tokio::spawn(work).await {
+    match tokio::spawn(fail_fast::inherit(work)).await {
         Ok(done) => done,
         Err(failed) => match failed.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),

@@ -131,6 +131,15 @@ impl Node {
     /// The cached layout, with this node's current view of liveness and leaders.
     pub fn layout_heard_last(&self) -> Layout {
         let layout = Layout::clone(&self.known.borrow());
+        self.with_liveness(layout)
+    }
+
+    /// Like [`Self::layout_heard_last`], but reads the on-disk cache if the node has only just started.
+    pub fn layout_last_known(&self) -> Layout {
+        self.with_liveness(Layout::clone(&self.last_accepted_layout()))
+    }
+
+    fn with_liveness(&self, layout: Layout) -> Layout {
         let (absent, leaders) = (self.absent(&layout.nodes), self.leaders(&layout.placements));
         Layout { absent, leaders, ..layout }
     }

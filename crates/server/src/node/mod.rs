@@ -10,6 +10,7 @@ pub mod budget;
 pub mod cluster;
 mod completions;
 pub mod credentials;
+pub mod evidence;
 mod feeds;
 pub mod founding;
 pub mod hub;
@@ -109,6 +110,7 @@ pub struct Node {
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
+    outages: watch::Sender<cluster::outages::Outages>,
     catalog_commands: watch::Sender<()>,
     /// Notified when a catalog change has an unknown outcome.
     hubs_in_doubt: tokio::sync::Notify,
@@ -277,6 +279,7 @@ impl Node {
             hold_cursor: tokio::sync::Mutex::default(),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
+            outages: watch::Sender::default(),
             catalog_commands: watch::Sender::default(),
             hubs_in_doubt: tokio::sync::Notify::new(),
             hearing: Arc::new(PeerHandler::new(seats.clone(), copies.clone(), leasing)),

@@ -217,7 +217,22 @@ impl Address {
         visit: impl FnOnce(&mut Partition) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (result, outcome) = oneshot::channel();
-        let visitor = Visitor(Box::new(move |partition| drop(result.send(visit(partition)))));
+        let visitor = Visitor(Box::new(move |partition| {
+            if partition.halted.is_none() {
+                drop(result.send(visit(partition)));
+            }
+        }));
+        self.tray.post(Delivery::Visit { slot: self.slot, visitor });
+        outcome
+    }
+
+    /// Like [`Self::visit`], but read-only, and also for a replica that has halted.
+    pub fn inspect<T: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&Partition) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (result, outcome) = oneshot::channel();
+        let visitor = Visitor(Box::new(move |partition| drop(result.send(inspect(partition)))));
         self.tray.post(Delivery::Visit { slot: self.slot, visitor });
         outcome
     }

@@ -3,14 +3,14 @@
 //! This module turns incoming frames into calls to local partitions and announces leadership changes. `route`
 //! sends calls, and `routing` tracks leaders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
 use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::backlog::SendBacklog;
 use super::caller::Caller;
@@ -45,6 +45,7 @@ pub struct Gateway {
     routing: Routing,
     asking: PendingCalls,
     pub(super) services: Services,
+    pub(super) lost_quorums: watch::Sender<BTreeSet<Key>>,
     numbering: RequestIds,
     desk: WorkerRegistry,
     downloads: Downloads,
@@ -92,6 +93,7 @@ impl Gateway {
             routing: Routing::default(),
             asking,
             services: Services::default(),
+            lost_quorums: watch::Sender::default(),
             numbering,
             desk: WorkerRegistry::default(),
             downloads: Downloads::default(),
@@ -443,6 +445,8 @@ impl FrameHandler for Gateway {
             self.is_lost(peer.node);
             self.routing.connected(peer.node);
         }
+        // The peer may restore a quorum, so requests wait again until the next check.
+        self.set_lost_quorums(BTreeSet::new());
         self.post.connected(peer.node);
         self.introduce(peer.node);
         self.replicas.get().inspect(|replicas| replicas.connected(peer));

@@ -47,7 +47,7 @@ pub(super) fn is_over(until: Instant) -> bool {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the runtime's timers go by its own clock")]
-fn now() -> Instant {
+pub(super) fn now() -> Instant {
     Instant::now()
 }
 

@@ -3,7 +3,7 @@
 //! - [`net`]: carries `transport` frames over TCP. [`calls`]: encodes requests and replies.
 //! - [`identity`]: node certificates and joining.
 //! - [`gateway`], `caller`: serve peers' calls to local partitions.
-//! - [`route`], [`routing`], `hold`: send calls to a partition's leader. `node_calls`: calls to a node itself.
+//! - [`route`], [`routing`], `hold`, [`fail_fast`]: send calls to a partition's leader. `node_calls`: calls to a node itself.
 //! - `downloads`, [`bulk`]: limit large results and expensive calls.
 //! - [`work`]: dispatch to remote workers. `waits`: waits on remote instances.
 //!
@@ -15,6 +15,7 @@ pub mod bulk;
 mod caller;
 pub mod calls;
 mod downloads;
+pub mod fail_fast;
 pub mod gateway;
 pub mod hold;
 pub mod identity;

@@ -55,7 +55,11 @@ impl Gateway {
     }
 
     /// Handles the calls of a service concurrently, until cancelled. A call runs to its end even if its caller leaves.
-    pub async fn serve_calls<F: Future<Output = Bytes>>(&self, service: u32, handle: impl Fn(NodeId, Bytes) -> F) {
+    pub async fn serve_calls<F: Future<Output = Bytes>>(
+        &self,
+        service: u32,
+        handle: impl Fn(NodeId, Bytes) -> F,
+    ) {
         let (queue, mut calls) = mpsc::channel(CALLS_MAX);
         self.services.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service, queue);
         let handle = &handle;

@@ -47,7 +47,12 @@ impl PendingCalls {
     }
 
     /// Sends the frame that is built from a new call number; `None`: it was not sent.
-    pub(super) fn call(&self, post: &SendBacklog, node: NodeId, frame: impl FnOnce(u64) -> Kind) -> Option<Called<'_>> {
+    pub(super) fn call(
+        &self,
+        post: &SendBacklog,
+        node: NodeId,
+        frame: impl FnOnce(u64) -> Kind,
+    ) -> Option<Called<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (told, receiver) = oneshot::channel();
         // Register before sending, so that a session ending in between fails this call.

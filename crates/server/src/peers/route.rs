@@ -368,7 +368,11 @@ impl Route {
             }
             let told = match node {
                 None => {
-                    let changed = tokio::time::timeout_at(going.until(before), leading.changed()).await;
+                    let changed = tokio::select! {
+                        biased;
+                        changed = tokio::time::timeout_at(going.until(before), leading.changed()) => changed,
+                        () = Box::pin(self.gateway.until_quorum_lost(self.key)) => break,
+                    };
                     changed.ok().and_then(Result::ok).ok_or(Unavailable::NotLeading)?;
                     continue;
                 }

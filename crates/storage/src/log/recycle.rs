@@ -124,7 +124,11 @@ impl Wal {
         Ok(Some(records))
     }
 
-    pub(super) fn holdings(&self, groups: &BTreeSet<GroupKey>, ordinal: u64) -> Result<BTreeMap<GroupKey, Holding>, Error> {
+    pub(super) fn holdings(
+        &self,
+        groups: &BTreeSet<GroupKey>,
+        ordinal: u64,
+    ) -> Result<BTreeMap<GroupKey, Holding>, Error> {
         let file = segment::open(&*self.disk, &self.dir, ordinal, Mode::Read)?;
         let frames = scan(&segment::read(&file)?, ordinal);
         let mut pages = Pages::new(&*self.disk, &self.dir);

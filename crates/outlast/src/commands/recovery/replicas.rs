@@ -67,7 +67,9 @@ impl Restart {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { name, partition, on, dry_run, consent } = self;
         if !dry_run {
-            consent.check(&format!("restart a replica of {name}/{partition} (if it leads, its work is redelivered)"))?;
+            consent.check(&format!(
+                "restart a replica of {name}/{partition} (if it leads, its work is redelivered)"
+            ))?;
         }
         let request = api::restart_replica(&name, partition, &api::RestartReplicaQuery { on, dry_run });
         show(&Client::of(global).dry_if(dry_run).send(request).await?, global)?;

@@ -28,7 +28,9 @@ const RECOVERIES: &[Column<OpenRecovery>] = &[
 const REASONS_MAX: usize = 5;
 
 fn name(it: &PartitionDiagnosis) -> String {
-    it.hub.as_ref().map_or_else(|| "catalog".to_owned(), |hub| cell::plain(&format!("{hub}/{}", it.partition)))
+    it.hub
+        .as_ref()
+        .map_or_else(|| "catalog".to_owned(), |hub| cell::plain(&format!("{hub}/{}", it.partition)))
 }
 
 fn replica(ReplicaDiagnosis { node, state, log, witness, .. }: &ReplicaDiagnosis) -> String {
@@ -72,7 +74,8 @@ fn report(status: &Document<RecoveryStatus>, look: &Look) -> String {
         parts.push(output::format_list(&status.json, &status.items("recoveries", open), RECOVERIES, look));
     }
     for (number, step) in (1_u32..).zip(&status.next) {
-        let command = step.command.as_ref().map_or_else(String::new, |it| format!("     {}\n", cell::plain(it)));
+        let command =
+            step.command.as_ref().map_or_else(String::new, |it| format!("     {}\n", cell::plain(it)));
         parts.push(format!("{number}. {}\n{command}", cell::plain(&step.advice)));
     }
     parts.retain(|part| !part.is_empty());

@@ -145,7 +145,7 @@ impl Node {
     }
 
     /// Falls back to the cache after a restart. Empty if this node has never read the catalog.
-    pub(super) fn last_accepted_layout(&self) -> Arc<Layout> {
+    pub(in crate::node) fn last_accepted_layout(&self) -> Arc<Layout> {
         let known = Arc::clone(&self.known.borrow());
         if !known.placements.is_empty() {
             return known;

@@ -5,6 +5,7 @@
 //! - `registry`: the open replicas; [`snapshots`]: snapshot transfer; `disk_space`: snapshots that do not fit
 //! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
 //! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
+//! - [`outages`]: declares quorum loss
 //! - [`node_lease`]: whether this node may serve; `lineages`: which lineages have ended
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
@@ -18,6 +19,7 @@ pub mod leases;
 pub(crate) mod lineages;
 mod local_state;
 pub mod node_lease;
+pub mod outages;
 mod peer_handler;
 mod proposals;
 pub mod reconciler;

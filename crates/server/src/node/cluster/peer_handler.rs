@@ -166,6 +166,11 @@ impl PeerHandler {
         self.lock().editions.clone()
     }
 
+    /// Whether a connected node has reported that it does not support `edition`.
+    pub(crate) fn is_older(&self, node: NodeId, edition: u32) -> bool {
+        self.lock().editions.get(&node).is_some_and(|supported| *supported < edition)
+    }
+
     /// The number of queued writes that each other node last reported.
     pub(crate) fn queued(&self) -> BTreeMap<NodeId, u32> {
         self.lock().queued.clone()

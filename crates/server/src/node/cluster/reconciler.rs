@@ -31,6 +31,11 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
     // A separate task, so that disk I/O in a round cannot delay renewal. Dropping the set aborts it.
     let (mut renewal, renewing) = (JoinSet::new(), Arc::clone(&node));
     renewal.spawn(async move { renewing.keep_lease().await });
+    // Diagnosis must not wait for that disk either.
+    let watching = Arc::clone(&node);
+    renewal.spawn(async move {
+        tokio::join!(biased; watching.serve_evidence(), watching.watch_outages());
+    });
     let rounds = async {
         let mut driver = Driver::new(&node, about);
         loop {
@@ -57,7 +62,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
     tokio::select! {
         biased;
         () = stop => {}
-        Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "node lease renewal failed: {ended}"),
+        Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "a cluster task failed: {ended}"),
         () = Box::pin(rounds) => {}
         () = node.keep_listening() => {}
         () = node.keep_reporting() => {}

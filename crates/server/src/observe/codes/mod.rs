@@ -8,6 +8,7 @@
 
 mod availability;
 mod backup;
+mod diagnosis;
 mod peers;
 mod reference;
 mod request;
@@ -18,6 +19,7 @@ mod work;
 
 pub use availability::*;
 pub use backup::*;
+pub use diagnosis::*;
 pub use peers::*;
 pub use reference::reference_page;
 pub use request::*;
@@ -84,6 +86,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         AVAILABILITY_CODES,
         PEER_CODES,
         BACKUP_CODES,
+        DIAGNOSIS_CODES,
         TOPIC_CODES,
         STORAGE_CODES,
     ]

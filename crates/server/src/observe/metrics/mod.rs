@@ -117,6 +117,10 @@ pub struct PartitionMetrics {
     pub in_doubt: Gauge,
     /// 1 while this node detects a catalog rollback.
     pub catalog_older: Gauge,
+    /// Partitions of the whole cluster in declared quorum loss.
+    pub quorum_lost: Gauge,
+    /// 1 while the catalog is in declared quorum loss.
+    pub catalog_quorum_lost: Gauge,
     /// Clients' writes that wait here for a leader.
     pub queued: Gauge,
     /// Queued writes with an unknown outcome.

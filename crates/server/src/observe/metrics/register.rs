@@ -304,6 +304,10 @@ impl Register {
         self.add("partitions_in_doubt", "", in_doubt, partitions.in_doubt.clone());
         let older = "1 while this node detects a catalog rollback";
         self.add("catalog_older", "", older, partitions.catalog_older.clone());
+        let lost = "Partitions of all task hubs that have lost their quorum, as this node sees them";
+        self.add("partitions_quorum_lost", "", lost, partitions.quorum_lost.clone());
+        let lost = "1 while the catalog has lost its quorum, as this node sees it";
+        self.add("catalog_quorum_lost", "", lost, partitions.catalog_quorum_lost.clone());
         let queued = "Client writes queued on this node until their partitions have leaders";
         self.add("writes_queued", "", queued, partitions.queued.clone());
         let undecided = "Queued writes with an unknown outcome, which an operator must resend or drop";

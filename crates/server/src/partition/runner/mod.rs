@@ -20,6 +20,7 @@ use super::address::{Delivery, MailFlow};
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
 use super::messages::{Event, Query, Unavailable};
+use super::panics;
 use super::replica::Pace;
 
 /// The Raft tick. Heartbeats are sent every two ticks, and the election timeout is ten to twenty.
@@ -91,6 +92,7 @@ impl Runner {
         if self.has_stopped {
             return;
         }
+        let _attribution = panics::Attribution;
         mail.take(&mut self.deliveries);
         let is_corrected = self.clock.correct();
         let now = self.clock.now();
@@ -123,14 +125,14 @@ impl Runner {
             _ => Company::Many,
         };
         for slot in &touched {
-            let Some(resident) = self.residents.get_mut(slot) else { continue };
+            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
             if resident.settle(now, company) {
                 // A long cascade must not keep the others' timers and ticks waiting.
                 resident.settle(self.clock.now(), Company::Alone);
             }
         }
         for slot in touched {
-            let Some(resident) = self.residents.get_mut(&slot) else { continue };
+            let Some(resident) = enter(&mut self.residents, slot) else { continue };
             resident.follow_up();
             self.waits.insert(slot, resident.waits);
         }
@@ -155,6 +157,7 @@ impl Runner {
         let (at, mut ticked) = (self.clock.monotonic(), Vec::new());
         for (slot, resident) in &mut self.residents {
             if resident.waits.pace == pace {
+                panics::attribute_to(&resident.outside.seat);
                 resident.partition.step(Event::Ticked(at), now, &mut resident.outputs);
                 ticked.push(*slot);
             }
@@ -166,6 +169,7 @@ impl Runner {
     fn time_is_set(&mut self, now: Timestamp) -> Vec<u64> {
         (self.wake_at, self.tick_at, self.slow_tick_at) = (None, None, None);
         for resident in self.residents.values_mut() {
+            panics::attribute_to(&resident.outside.seat);
             resident.partition.step(Event::TimeSet, now, &mut resident.outputs);
         }
         self.residents.keys().copied().collect()
@@ -186,7 +190,7 @@ impl Runner {
             Delivery::Adopt { slot, resident } => {
                 let (partition, outside) = *resident;
                 residents.insert(slot, Box::new(HostedReplica::new(partition, outside)));
-                residents.get_mut(&slot)?.hear(Event::Woke, now);
+                enter(residents, slot)?.hear(Event::Woke, now);
                 Some(slot)
             }
             Delivery::Release { slot, done } => {
@@ -199,10 +203,10 @@ impl Runner {
                 None
             }
             Delivery::Event { slot, event } => {
-                residents.get_mut(&slot)?.hear(event, now);
+                enter(residents, slot)?.hear(event, now);
                 Some(slot)
             }
-            Delivery::Ask { slot, request, waiting } => match residents.get_mut(&slot) {
+            Delivery::Ask { slot, request, waiting } => match enter(residents, slot) {
                 None => {
                     waiting.tell(Err(Unavailable::NotLeading));
                     None
@@ -214,7 +218,7 @@ impl Runner {
                     Some(slot)
                 }
             },
-            Delivery::Question { slot, mut question, waiting } => match residents.get_mut(&slot) {
+            Delivery::Question { slot, mut question, waiting } => match enter(residents, slot) {
                 None => {
                     waiting.tell(Err(Unavailable::NotLeading));
                     None
@@ -229,7 +233,7 @@ impl Runner {
                     Some(slot)
                 }
             },
-            Delivery::Claim { slot, work, grant } => match residents.get_mut(&slot) {
+            Delivery::Claim { slot, work, grant } => match enter(residents, slot) {
                 None => {
                     grant.nothing();
                     None
@@ -240,16 +244,21 @@ impl Runner {
                 }
             },
             Delivery::Visit { slot, visitor } => {
-                visitor.0(
-                    &mut residents.get_mut(&slot).filter(|it| it.partition.halted.is_none())?.partition,
-                );
+                visitor.0(&mut enter(residents, slot)?.partition);
                 Some(slot)
             }
             Delivery::Compare { slot, leaders, is_spare } => {
-                let _gone = is_spare.send(residents.get_mut(&slot)?.partition.is_spare(&leaders));
+                let _gone = is_spare.send(enter(residents, slot)?.partition.is_spare(&leaders));
                 Some(slot)
             }
             Delivery::Stop => None,
         }
     }
+}
+
+/// Looks up a replica, and attributes panics on this thread to it.
+fn enter(residents: &mut BTreeMap<u64, Box<HostedReplica>>, slot: u64) -> Option<&mut HostedReplica> {
+    let resident = residents.get_mut(&slot)?;
+    panics::attribute_to(&resident.outside.seat);
+    Some(resident)
 }
