@@ -252,6 +252,7 @@ pub(crate) mod tests {
             replicas: Vec::new(),
             version: 0,
             left: Vec::new(),
+            founded: None,
         };
         let (said, mut layout) = ([(0, 0), (3, 0), (3, 1), (1, 0), (2, 0)].map(placement), Layout::default());
         layout.add_placements(said.to_vec());
@@ -278,6 +279,7 @@ pub(crate) mod tests {
             replicas: vec![catalog::ReplicaView { replica: 1, node: NodeId(1) }],
             version: 0,
             left: Vec::new(),
+            founded: None,
         };
         let placed = |nodes: &[NodeView]| {
             let layout =

@@ -216,6 +216,7 @@ mod tests {
             replicas,
             version: 1,
             left: Vec::new(),
+            founded: None,
         };
         let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::ZERO) };
         let nodes = lost.iter().map(|node| (NodeId(*node), absence)).collect();

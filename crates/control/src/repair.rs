@@ -182,6 +182,7 @@ mod tests {
             replicas: replicas.iter().map(|it| ReplicaView { replica: *it, node: NodeId(*it) }).collect(),
             version: 1,
             left: Vec::new(),
+            founded: None,
         }
     }
 

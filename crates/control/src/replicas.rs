@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::PlacementView;
+use engine::catalog::recovery::Founded;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use replication::{Membership, ReplicaId};
@@ -26,6 +27,7 @@ pub fn replica_to_open(layout: &Layout, group: Group, node: NodeId, stored: &[u6
         voters: placement.first.iter().copied().map(ReplicaId).collect(),
         others: replica_nodes(placement),
         may_have_company: layout.is_kept || placement.replicas.iter().any(|it| it.replica != replica),
+        founded: placement.founded,
     })
 }
 
@@ -62,6 +64,8 @@ pub struct ReplicaSpec {
     pub others: BTreeMap<u64, NodeId>,
     /// Whether the catalog has placed other replicas, or may have without this node's knowledge.
     pub may_have_company: bool,
+    /// The group's lineage, if a recovery began it. Otherwise the group has its hub's.
+    pub founded: Option<Founded>,
 }
 
 impl ReplicaSpec {
@@ -72,6 +76,7 @@ impl ReplicaSpec {
             voters: vec![ReplicaId(1)],
             others: BTreeMap::new(),
             may_have_company: false,
+            founded: None,
         }
     }
 }

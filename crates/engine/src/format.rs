@@ -84,6 +84,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         purges::PURGE => is::<purges::PurgeRecord>(value),
         BACKUP_PROBLEMS => is::<BackupProblemsRow>(value),
         maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),
+        maintenance::PARKED => is::<maintenance::ParkedRow>(value),
         keys::PAYLOAD => is::<PayloadRow>(value),
         // The text itself.
         keys::PAYLOAD_PART => Ok(()),
@@ -101,6 +102,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
+        catalog::RECOVERY => is::<crate::catalog::recovery::RecoveryJob>(value),
         catalog::REQUEST => reply(value),
         catalog::REQUEST_AGE => is::<catalog::RequestAgeRow>(value),
         tag => Err(format!("unknown table tag {tag:#04x}")),

@@ -19,6 +19,7 @@ pub mod node;
 pub mod observe;
 pub mod partition;
 pub mod peers;
+pub mod recovery;
 pub mod retention;
 pub mod schedules;
 #[cfg(any(test, feature = "testing"))]

@@ -32,6 +32,7 @@ fn layout(holders: &[u64]) -> Layout {
         replicas: nodes.iter().map(|id| ReplicaView { replica: *id, node: NodeId(*id) }).collect(),
         version: 1,
         left: Vec::new(),
+        founded: None,
     };
     let hub = HubView {
         id: HubId(1),

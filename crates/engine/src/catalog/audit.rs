@@ -32,7 +32,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs edition 3.
@@ -282,6 +282,10 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::SetBackup(command) => Some(command.audit_text()),
         Command::BeginRestore(job) => Some(job.audit_text()),
         Command::UpdateRestore(update) => update.audit_text(),
+        Command::BeginRecovery(job) => {
+            Some(("begin-recovery".to_owned(), job.name.clone(), format!("plan {}", job.plan)))
+        }
+        Command::UpdateRecovery(update) => update.audit_text(),
         Command::Approve(approve) => plain("approve", &approve.number.to_string()),
         // Receipt additions and edition raises are automatic, and plan steps are audited
         // individually. Health reports arrive every few seconds and affect only verdicts.

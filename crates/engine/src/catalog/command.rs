@@ -13,6 +13,7 @@ use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, S
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::health::{About, Report};
 use super::plan::ApplyPlan;
+use super::recovery::{RecoveryJob, UpdateRecovery};
 use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
 use crate::catalog::{
     GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, SetLeasePolicy,
@@ -28,7 +29,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101"
     )]
     pub command: Option<Command>,
 }
@@ -129,6 +130,12 @@ pub enum Command {
     /// Advances a restore.
     #[prost(message, tag = "62")]
     UpdateRestore(UpdateRestore),
+    /// Records an approved recovery from quorum loss.
+    #[prost(message, tag = "100")]
+    BeginRecovery(Box<RecoveryJob>),
+    /// Advances a recovery.
+    #[prost(message, tag = "101")]
+    UpdateRecovery(UpdateRecovery),
 }
 
 /// Creates a hub.

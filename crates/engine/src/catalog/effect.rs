@@ -6,6 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::backup::{BackupConfig, Origin};
+use super::recovery::Founded;
 use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
 use crate::id::{HubId, Lineage, NodeId, PartitionId};
 use crate::time::Timestamp;
@@ -194,7 +195,7 @@ pub struct HubView {
 }
 
 impl HubView {
-    /// The lineage of its partitions.
+    /// The lineage that its partitions were created with. See [`PlacementView::lineage`].
     pub fn lineage(&self) -> Lineage {
         Origin::lineage_of(self.origin.as_ref())
     }
@@ -253,7 +254,7 @@ pub struct PlacementView {
     pub hub: HubId,
     /// The partition's number within its hub.
     pub partition: PartitionId,
-    /// The replicas that the group was created with, by number. They never change.
+    /// The replicas that the group was created with, by number. They change only with the lineage.
     pub first: Vec<u64>,
     /// The replicas that it is to have.
     pub replicas: Vec<ReplicaView>,
@@ -261,6 +262,15 @@ pub struct PlacementView {
     pub version: u64,
     /// The last nodes that it was to leave: some may have a member yet.
     pub left: Vec<NodeId>,
+    /// Set once a recovery has given the group a lineage of its own.
+    pub founded: Option<Founded>,
+}
+
+impl PlacementView {
+    /// The group's lineage, given the one that its hub was created with.
+    pub fn lineage(&self, of_hub: Lineage) -> Lineage {
+        self.founded.map_or(of_hub, |founded| Lineage(founded.lineage))
+    }
 }
 
 /// One replica that a partition is to have.

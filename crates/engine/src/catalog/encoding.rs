@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::backup::{BackupConfig, Origin};
+use super::recovery::Founded;
 use crate::catalog::{
     HubView, Lease, Mode, NodeState, NodeView, PARTITIONS_MAX, PlacementPolicy, PlacementView, Refusal,
     ReplicaView, Reply, Survive,
@@ -117,6 +118,8 @@ pub struct WirePlacement {
     version: u64,
     #[prost(uint64, repeated, tag = "6")]
     left: Vec<u64>,
+    #[prost(message, optional, tag = "100")]
+    founded: Option<Founded>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -255,6 +258,7 @@ impl From<&PlacementView> for WirePlacement {
             replicas: view.replicas.iter().map(replica).collect(),
             version: view.version,
             left: view.left.iter().map(|node| node.0).collect(),
+            founded: view.founded,
         }
     }
 }
@@ -269,6 +273,7 @@ impl From<WirePlacement> for PlacementView {
             replicas: wire.replicas.into_iter().map(replica).collect(),
             version: wire.version,
             left: wire.left.into_iter().map(NodeId).collect(),
+            founded: wire.founded,
         }
     }
 }

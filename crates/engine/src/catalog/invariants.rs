@@ -200,7 +200,7 @@ fn lease_epochs_rise(before: &WorkingSet, after: &WorkingSet) -> Option<Violatio
 fn first_voters_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
     let now = placements(after);
     placements(before).into_iter().find_map(|(group, row)| {
-        let changed = now.get(&group).filter(|now| now.first != row.first)?;
+        let changed = now.get(&group).filter(|now| now.first != row.first && now.founded == row.founded)?;
         Some(Violation::FirstVotersStay(format!("{group:?}: {:?}, then {:?}", row.first, changed.first)))
     })
 }

@@ -19,6 +19,7 @@ mod lease;
 mod nodes;
 pub mod placement;
 mod plan;
+pub mod recovery;
 mod replicas;
 mod requests;
 pub(crate) mod rows;
@@ -196,6 +197,8 @@ impl State<'_> {
             Command::SetBackup(command) => self.set_backup(command),
             Command::BeginRestore(job) => self.begin_restore(job),
             Command::UpdateRestore(update) => self.update_restore(update),
+            Command::BeginRecovery(job) => self.begin_recovery(job),
+            Command::UpdateRecovery(update) => self.update_recovery(update),
             // An approval needs an actor.
             Command::Approve(_) => Ok(Reply::Refused(Refusal::Invalid)),
         }

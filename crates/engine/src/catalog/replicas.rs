@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::catalog::recovery::Founded;
 use crate::catalog::rows::{
     self, HubRow, PlacedRow, PlacementRow, ReplicaPart, hub_key, placed_key, placement_key,
 };
@@ -71,7 +72,7 @@ impl State<'_> {
                 hub,
                 partition,
                 &[],
-                &PlacementRow { first, replicas, version: 1, left: Vec::new() },
+                &PlacementRow { first, replicas, version: 1, left: Vec::new(), founded: None },
             )?;
         }
         Ok(u32::try_from(placements.len()).unwrap_or(u32::MAX))
@@ -86,7 +87,7 @@ impl State<'_> {
         if is_implied && owner.is_none() && (hub, partition) != (CATALOG, PartitionId(0)) {
             return Ok(Reply::Refused(Refusal::NotFound));
         }
-        if command.version != row.version {
+        if command.version != row.version || self.is_recovering(hub, partition)? {
             return Ok(Reply::Refused(Refusal::PlacementMoved));
         }
         let policy = owner.as_ref().and_then(|owner| owner.placement.as_ref());
@@ -109,6 +110,31 @@ impl State<'_> {
             self.tx.put(hub_key(&owner.name), &owner)?;
         }
         Ok(Reply::Placement(row.view(hub, partition)))
+    }
+
+    /// Starts a group's new lineage with one new replica on `node`. Two empty first voters could elect each other
+    /// and erase the founder's table.
+    pub(super) fn place_founder(
+        &mut self,
+        (hub, partition): (HubId, PartitionId),
+        node: u64,
+        founded: Founded,
+    ) -> Loaded<()> {
+        let before: Option<PlacementRow> = self.tx.get(&placement_key(hub, partition))?;
+        if let Some(mut owner) = find_hub(&self.tx, hub)?.filter(|_| before.is_none()) {
+            owner.placed += 1;
+            self.tx.put(hub_key(&owner.name), &owner)?;
+        }
+        let (before, replicas) = (before.unwrap_or_default(), self.replicas_on(hub, &[node], &[])?);
+        let first = replicas.iter().map(|part| part.replica).collect();
+        let row = PlacementRow {
+            first,
+            replicas,
+            version: before.version + 1,
+            left: Vec::new(),
+            founded: Some(founded),
+        };
+        self.store_placement(hub, partition, &before.replicas, &row)
     }
 
     /// Removes a hub's placements.
@@ -240,7 +266,7 @@ pub fn placements_by_name(rows: &WorkingSet, hub: HubId, name: &str) -> Result<V
     placements_of(&tx, hub, row.map_or(0, |row| row.partitions))
 }
 
-fn placements_of(tx: &Transaction<'_>, hub: HubId, partitions: u32) -> Loaded<Vec<PlacementView>> {
+pub(super) fn placements_of(tx: &Transaction<'_>, hub: HubId, partitions: u32) -> Loaded<Vec<PlacementView>> {
     let mut found: Vec<PlacementView> =
         (0..partitions).map(|partition| PlacementRow::implied().view(hub, PartitionId(partition))).collect();
     for (key, bytes) in tx.range(&Range::all(rows::placements(hub), usize::MAX))? {

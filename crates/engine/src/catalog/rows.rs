@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::backup::{BackupConfig, Origin, SetBackup};
+use super::recovery::Founded;
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{
     AuditEventView, ClusterSettings, CredentialView, HubView, Mode, NodeState, NodeView, Outcome,
@@ -32,6 +33,7 @@ pub(crate) const REPORT: u8 = 0xd3;
 pub(crate) const REQUEST: u8 = 0xd4;
 pub(crate) const REQUEST_AGE: u8 = 0xd5;
 pub(crate) const RESTORE: u8 = 0xd6;
+pub(crate) const RECOVERY: u8 = 0xd7;
 
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -225,6 +227,8 @@ pub(crate) struct PlacementRow {
     pub(crate) version: u64,
     #[prost(uint64, repeated, tag = "4")]
     pub(crate) left: Vec<u64>,
+    #[prost(message, optional, tag = "100")]
+    pub(crate) founded: Option<Founded>,
 }
 
 impl Row for PlacementRow {}
@@ -248,7 +252,7 @@ impl PlacementRow {
     /// What holds where there is no row.
     pub(crate) fn implied() -> Self {
         let replicas = vec![ReplicaPart { replica: 1, node: 1 }];
-        Self { first: vec![1], replicas, version: 0, left: Vec::new() }
+        Self { first: vec![1], replicas, version: 0, left: Vec::new(), founded: None }
     }
 
     pub(crate) fn view(&self, hub: HubId, partition: PartitionId) -> PlacementView {
@@ -260,6 +264,7 @@ impl PlacementRow {
             replicas: self.replicas.iter().map(replica).collect(),
             version: self.version,
             left: self.left.iter().copied().map(NodeId).collect(),
+            founded: self.founded,
         }
     }
 }

@@ -18,6 +18,7 @@
 use std::collections::BTreeSet;
 
 use super::backup::BACKUP_SINCE;
+use super::recovery::RECOVERY_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
     AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
@@ -61,6 +62,9 @@ pub struct ClusterSettings {
     /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
     #[prost(uint64, tag = "7")]
     pub backup_generation: u64,
+    /// Counts changes of recovery jobs. Nodes read the jobs when it moves.
+    #[prost(uint64, tag = "100")]
+    pub recovery_version: u64,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never reused.
@@ -120,6 +124,7 @@ pub fn since(command: &Command) -> u32 {
 fn since_carried_out(command: &Command) -> u32 {
     match command {
         Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
+        Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
         Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,

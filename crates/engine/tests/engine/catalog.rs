@@ -264,7 +264,7 @@ fn told_node(node: &NodeView) -> String {
 }
 
 fn told_placement(placement: &PlacementView) -> String {
-    let PlacementView { hub, partition, first, replicas, version, left: _ } = placement;
+    let PlacementView { hub, partition, first, replicas, version, .. } = placement;
     let replicas: Vec<String> =
         replicas.iter().map(|replica| format!("{} on {}", replica.replica, replica.node)).collect();
     format!("{hub}/{partition} version {version} first {first:?}: {}", replicas.join(", "))

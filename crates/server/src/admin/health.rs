@@ -203,6 +203,7 @@ mod tests {
                 replicas,
                 version: 1,
                 left: Vec::new(),
+                founded: None,
             }],
             voters: [((hub, partition), vec![1, 2, 3])].into(),
             lags: [((hub, partition), [(2, LAG_MAX), (3, LAG_MAX + 1), (4, 9 * LAG_MAX)].into())].into(),

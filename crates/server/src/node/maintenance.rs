@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use engine::catalog::HubView;
 use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
+use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
 use engine::id::{Lineage, PartitionId};
 use engine::partition::maintenance::Operation;
 use futures_util::future::{join_all, try_join_all};
@@ -68,6 +69,17 @@ impl Node {
         }
         match self.ask_catalog(Query::Backups).await? {
             QueryResult::Backups(backups) => Ok(*backups),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Running recoveries and the receipts of recent ones, oldest first.
+    pub async fn recoveries(&self) -> Result<Vec<RecoveryJob>, Unavailable> {
+        if !self.has_edition(RECOVERY_SINCE).await? {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Query::Recoveries).await? {
+            QueryResult::Recoveries(jobs) => Ok(jobs),
             _ => Err(mismatch()),
         }
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::catalog;
 use engine::id::{HubId, Lineage};
+use engine::partition::maintenance::{cursors, parked_messages};
 use engine::partition::{feed, schedules, singletons, view};
 use engine::rows::{Key, Needs, Range, WorkingSet};
 use engine::time::Timestamp;
@@ -120,6 +121,9 @@ impl Partition {
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
             Query::Purges { id, limit } => self.purges(id.as_deref(), *limit)?,
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
+            Query::Recoveries => QueryResult::Recoveries(self.see(catalog::recovery::recoveries)?),
+            Query::Cursors => QueryResult::Cursors(self.see(cursors)?),
+            Query::Parked(after) => QueryResult::Parked(self.see(|rows| parked_messages(rows, *after))?),
             Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
             Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),
             Query::Deeds { after, limit } => {

@@ -36,6 +36,7 @@ pub fn layout() -> Layout {
         replicas: (1..).zip(nodes).map(|(replica, id)| ReplicaView { replica, node: NodeId(*id) }).collect(),
         version: 0,
         left: Vec::new(),
+        founded: None,
     };
     let hub = HubView {
         id: HubId(1),

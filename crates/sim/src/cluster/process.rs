@@ -447,6 +447,7 @@ impl Process {
             voters: setup.first_voters().map(ReplicaId).collect(),
             others: (1..=setup.nodes).map(NodeId).map(|node| (setup.replica_on(node), node)).collect(),
             may_have_company: false,
+            founded: None,
         };
         for partition in (0..setup.partitions).map(PartitionId) {
             process.open(setup, disk, partition, &seated)?;
@@ -465,6 +466,7 @@ impl Process {
             voters: vec![ReplicaId(1)],
             others: BTreeMap::new(),
             may_have_company: false,
+            founded: None,
         })
     }
 

@@ -10,8 +10,10 @@ pub use job::{
     CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Transferred, UpdateRestore,
 };
 
+use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
 use super::{Command, Refusal, Reply, State};
+use crate::id::HubId;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// The edition that backup, restore and freeze need.
@@ -119,6 +121,16 @@ impl State<'_> {
         if let Some(default) = self.meta.backup_default.clone().filter(|_| row.backup.is_none()) {
             self.configure_backup(row, &default);
         }
+    }
+
+    /// Continues a hub's backup in a new archive, because no cut can span a lineage change.
+    pub(super) fn start_new_archive(&mut self, hub: HubId) -> Loaded<()> {
+        let Some(mut row) = find_hub(&self.tx, hub)? else { return Ok(()) };
+        let Some(old) = row.backup.take_if(|it| it.is_enabled()) else { return Ok(()) };
+        let nonce = format!("{} {} {}", old.archive, self.at.seconds(), self.at.nanos()).into();
+        let command = SetBackup { hub: row.name.clone(), url: old.url, keep_days: old.keep_days, nonce };
+        self.configure_backup(&mut row, &command);
+        self.store(&row)
     }
 
     fn configure_backup(&mut self, row: &mut HubRow, command: &SetBackup) {

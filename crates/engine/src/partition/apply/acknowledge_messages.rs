@@ -1,5 +1,6 @@
 //! Applies a peer partition's durable acknowledgement of outbox messages up to a sequence number.
 
+use crate::catalog::recovery::RECOVERY_SINCE;
 use crate::id::PartitionId;
 use crate::limits;
 use crate::partition::command::{AcknowledgeMessages, Command};
@@ -10,7 +11,8 @@ use crate::rows::Loaded;
 pub(super) fn apply(state: &mut State, command: &AcknowledgeMessages) -> Loaded<()> {
     let to = PartitionId(command.from);
     let mut cursor = state.outbox_cursor(to)?;
-    let strange = cursor.acknowledged > 0 && cursor.lineage != command.from_lineage;
+    let is_known = cursor.acknowledged > 0 || (cursor.lineage > 0 && state.edition >= RECOVERY_SINCE);
+    let strange = is_known && cursor.lineage != command.from_lineage;
     let upto = command.upto.min(cursor.last);
     if strange || upto <= cursor.acknowledged {
         return Ok(());

@@ -1,9 +1,10 @@
 //! Applies messages from another partition, or from this one, exactly once.
 //!
 //! The cursor skips duplicates, processing stops at a gap, and the acknowledgement reports the
-//! position reached. Messages of another lineage are parked, because the receiver cannot tell
-//! whether they were already applied.
+//! position reached. Messages of another lineage are ignored without an acknowledgement. Before
+//! edition 5 they were parked and acknowledged.
 
+use crate::catalog::recovery::RECOVERY_SINCE;
 use crate::event::{
     EventKind, FailureDetails, SubOrchestrationInstanceCompleted, SubOrchestrationInstanceFailed,
 };
@@ -36,6 +37,9 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     let known = state.received(from)?;
     let other_sender = known.is_some_and(|known| known.lineage != command.from_lineage);
     let strange = other_sender || command.to_lineage != state.meta.lineage;
+    if strange && state.edition >= RECOVERY_SINCE {
+        return Ok(());
+    }
     let mut cursor = known.unwrap_or(ReceivedRow { lineage: command.from_lineage, last: 0 });
     let numbered = (0..).map(|offset| command.first.saturating_add(offset)).zip(&command.messages);
     let (mut new, mut upto) = (Vec::new(), cursor.last);

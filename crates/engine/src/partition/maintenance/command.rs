@@ -1,5 +1,6 @@
 //! Log format of maintenance commands. Field numbers are never reused.
 
+use super::{PeerRecovered, RecoverLineage, ResolveParked};
 use crate::catalog::backup::BackupConfig;
 use crate::partition::command::{Command, Moment};
 
@@ -10,7 +11,7 @@ pub struct Maintain {
     #[prost(fixed64, optional, tag = "1")]
     pub digest: Option<u64>,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 100, 101, 102")]
     pub operation: Option<Operation>,
 }
 
@@ -35,6 +36,15 @@ pub enum Operation {
     /// Starts a new lineage. Applied to staged tables only, never proposed.
     #[prost(message, tag = "7")]
     Adopt(AdoptLineage),
+    /// Starts a new lineage for this partition alone. Applied to staged tables only, never proposed.
+    #[prost(message, tag = "100")]
+    Recover(RecoverLineage),
+    /// Moves the channels with recovered partitions to their new lineage.
+    #[prost(message, tag = "101")]
+    PeerRecovered(PeerRecovered),
+    /// Resends or drops a message that a recovery parked.
+    #[prost(message, tag = "102")]
+    ResolveParked(ResolveParked),
 }
 
 impl From<Operation> for Command {

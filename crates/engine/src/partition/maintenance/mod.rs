@@ -3,11 +3,16 @@
 //! Archive progress goes through the Raft log, so every replica knows which entries it must retain, also after a
 //! restart, and a new leader resumes the upload without asking the catalog.
 
+mod channels;
 mod command;
 mod inspect;
+mod parked;
 
+pub use channels::{ChannelRepair, Cursors, PeerRecovered, RecoverLineage, Sequences, cursors, peer_lineage};
 pub use command::{AdoptLineage, ArchiveProgress, Barrier, Maintain, Operation};
 pub use inspect::{Channel, EntryHeader, OverdueTimer, channel, is_in_digest, overdue_timers};
+pub(crate) use parked::{PARKED, ParkedRow};
+pub use parked::{ParkedId, ParkedMessage, ResolveParked, parked_messages};
 
 use crate::catalog::backup::BackupConfig;
 use crate::id::PartitionId;
@@ -43,6 +48,9 @@ pub struct Maintenance {
     /// A snapshot at this index or later was requested.
     #[prost(uint64, tag = "5")]
     pub snapshot_wanted: u64,
+    /// An archive that holds an earlier lineage. A configuration that names it disables backup.
+    #[prost(string, tag = "100")]
+    pub closed_archive: String,
 }
 
 impl Row for Maintenance {}
@@ -65,6 +73,9 @@ impl Maintenance {
                     self.progress = ArchiveProgress { version: index, upto, ..ArchiveProgress::default() };
                 }
                 self.config = config.clone();
+                if !config.archive.is_empty() && config.archive == self.closed_archive {
+                    self.config.url.clear();
+                }
             }
             Operation::Progress(progress) if progress.version == self.progress.version => {
                 self.progress = ArchiveProgress { version: index, ..progress.clone() };
@@ -79,7 +90,18 @@ impl Maintenance {
             Operation::Adopt(_) => {
                 *self = Self { freezes: vec![FROZEN_RESTORED.to_owned()], ..Self::default() }
             }
-            Operation::Freeze(_) | Operation::Thaw(_) | Operation::Configure(_) | Operation::Progress(_) => {
+            Operation::Recover(recover) => {
+                self.freezes.push(recover.freeze.clone());
+                self.closed_archive.clone_from(&recover.closed_archive);
+                self.config.url.clear();
+                self.progress = ArchiveProgress::default();
+            }
+            Operation::PeerRecovered(_)
+            | Operation::ResolveParked(_)
+            | Operation::Freeze(_)
+            | Operation::Thaw(_)
+            | Operation::Configure(_)
+            | Operation::Progress(_) => {
                 return false;
             }
         }
@@ -92,6 +114,14 @@ fn key() -> Key {
 }
 
 pub(crate) fn apply(state: &mut State, command: &Maintain) -> Loaded<Reply> {
+    match &command.operation {
+        Some(Operation::PeerRecovered(peers)) => {
+            return channels::peer_recovered(state, peers).map(|()| Reply::Done);
+        }
+        Some(Operation::ResolveParked(resolve)) => return parked::resolve(state, *resolve),
+        Some(Operation::Recover(recover)) => channels::recover(state, recover)?,
+        _ => {}
+    }
     let mut row: Maintenance = state.tx.get(&key())?.unwrap_or_default();
     let Some(operation) = command.operation.as_ref().filter(|it| row.apply(it, state.id.index)) else {
         return Ok(Reply::Unchanged);

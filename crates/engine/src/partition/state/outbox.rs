@@ -22,7 +22,7 @@ pub(crate) struct OutboxCursor {
     pub(crate) last: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) acknowledged: u64,
-    /// The receiver's lineage, as its first acknowledgement said; 0: none yet.
+    /// The receiver's lineage, from its first acknowledgement or its recovery; 0: none yet.
     #[prost(uint64, tag = "3")]
     pub(crate) lineage: u64,
 }
@@ -38,7 +38,10 @@ impl OutboxCursor {
 impl State<'_> {
     /// Addresses a message to the partition of `target`.
     pub(crate) fn send(&mut self, target: &InstanceId, body: MessageBody) -> Loaded<()> {
-        let to = target.partition(self.meta.partitions);
+        self.send_to(target.partition(self.meta.partitions), body)
+    }
+
+    pub(crate) fn send_to(&mut self, to: PartitionId, body: MessageBody) -> Loaded<()> {
         let key = keys::outbox_cursor(to);
         if self.tx.rows_changed() >= limits::CASCADE_ROWS_MAX && self.tx.bytes(&key).is_err() {
             self.want_outbox_cursors()?;

@@ -200,6 +200,7 @@ mod tests {
             replicas: replicas.clone(),
             version: 1,
             left: Vec::new(),
+            founded: None,
         };
         let layout = Layout { placements: (0..8).map(placement).collect(), ..Layout::default() };
         let group = |partition: u32| (HubId(1), PartitionId(partition));

@@ -1,7 +1,8 @@
 //! The catalogue of error and warning codes.
 //!
 //! Codes are never reused or renumbered. `OL-1xxx`: startup and settings; `OL-2xxx`: requests; `OL-3xxx`:
-//! work and workers; `OL-4xxx`: availability; `OL-5xxx`: peers; `OL-9xxx`: help topics; `OL-Sxxx`: storage.
+//! work and workers; `OL-4xxx`: availability; `OL-5xxx`: peers; `OL-6xxx`: backup; `OL-7xxx`: recovery;
+//! `OL-9xxx`: help topics; `OL-Sxxx`: storage.
 //!
 //! To add a code, write its title (object and condition), cause, effect and next step in its group's file.
 //! `outlast explain` and `docs/reference/errors.md` are generated from these entries.
@@ -10,6 +11,7 @@ mod availability;
 mod backup;
 mod diagnosis;
 mod peers;
+mod recovery;
 mod reference;
 mod request;
 mod start;
@@ -21,6 +23,7 @@ pub use availability::*;
 pub use backup::*;
 pub use diagnosis::*;
 pub use peers::*;
+pub use recovery::*;
 pub use reference::reference_page;
 pub use request::*;
 pub use start::*;
@@ -86,6 +89,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         AVAILABILITY_CODES,
         PEER_CODES,
         BACKUP_CODES,
+        RECOVERY_CODES,
         DIAGNOSIS_CODES,
         TOPIC_CODES,
         STORAGE_CODES,

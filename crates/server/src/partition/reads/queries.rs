@@ -7,6 +7,7 @@ use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
 use engine::partition::command::Parent;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
+use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
@@ -185,6 +186,12 @@ pub enum Query {
     Maintenance,
     /// The catalog's default backup and restores. From edition 5 on.
     Backups,
+    /// The catalog's recoveries. From edition 5 on.
+    Recoveries,
+    /// A partition's message cursors. From edition 5 on.
+    Cursors,
+    /// A page of a partition's parked messages after this one. From edition 5 on.
+    Parked(ParkedId),
     /// The newest purge records of a partition. From edition 5 on.
     Purges {
         /// Only of this instance or entity.
@@ -282,6 +289,12 @@ pub enum QueryResult {
     Maintenance(Box<MaintenanceStatus>),
     /// To [`Query::Backups`].
     Backups(Box<catalog::backup::Backups>),
+    /// To [`Query::Recoveries`].
+    Recoveries(Vec<catalog::recovery::RecoveryJob>),
+    /// To [`Query::Cursors`].
+    Cursors(Vec<Cursors>),
+    /// To [`Query::Parked`].
+    Parked(Vec<ParkedMessage>),
     /// To [`Query::Purges`].
     Purges(Vec<PurgeRecord>),
 }

@@ -460,6 +460,7 @@ mod tests {
             replicas: replicas.into(),
             version: 3,
             left: Vec::new(),
+            founded: None,
         };
         let heard = [(1, 1), (2, 2), (3, 3), (4, 4), (5, 1)].map(|(replica, node)| (replica, NodeId(node)));
         let wanted = MembersWanted::of(&placement, 2, &heard.into(), |_| true);

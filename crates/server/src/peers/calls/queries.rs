@@ -4,6 +4,7 @@ use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
 use engine::partition::StatusName;
 use engine::partition::command::{Moment, Parent};
+use engine::partition::maintenance::ParkedId;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, InstancesFilter};
 use prost::Message;
 
@@ -20,7 +21,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -100,6 +101,12 @@ enum Kind {
     Backups(()),
     #[prost(message, tag = "75")]
     Purges(Purges),
+    #[prost(message, tag = "100")]
+    Recoveries(()),
+    #[prost(message, tag = "101")]
+    Cursors(()),
+    #[prost(message, tag = "102")]
+    Parked(ParkedId),
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -260,6 +267,9 @@ fn wire(question: &Query) -> Kind {
         Query::Maintenance => Kind::Maintenance(()),
         Query::Purges { id, limit } => Kind::Purges(Purges { id: id.clone(), limit: *limit }),
         Query::Backups => Kind::Backups(()),
+        Query::Recoveries => Kind::Recoveries(()),
+        Query::Cursors => Kind::Cursors(()),
+        Query::Parked(after) => Kind::Parked(*after),
         Query::Approvals => Kind::Approvals(()),
         Query::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
     }
@@ -317,6 +327,9 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Maintenance(()) => Query::Maintenance,
         Kind::Purges(Purges { id, limit }) => Query::Purges { id, limit },
         Kind::Backups(()) => Query::Backups,
+        Kind::Recoveries(()) => Query::Recoveries,
+        Kind::Cursors(()) => Query::Cursors,
+        Kind::Parked(after) => Query::Parked(after),
         Kind::Approvals(()) => Query::Approvals,
         Kind::Deeds(page) => Query::Deeds { after: page.beyond, limit: page.limit()? },
     })

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use engine::catalog::backup::Backups;
 use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
+use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{Approval, ClusterSettings, Lease, LeaseChange, PlacementView};
 use engine::partition::feed::FeedStatus;
+use engine::partition::maintenance::{Cursors, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
@@ -28,7 +30,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -111,6 +113,12 @@ enum Kind {
     Backups(Box<Backups>),
     #[prost(message, tag = "75")]
     Purges(List<PurgeRecord>),
+    #[prost(message, tag = "100")]
+    Recoveries(List<RecoveryJob>),
+    #[prost(message, tag = "101")]
+    Cursors(List<Cursors>),
+    #[prost(message, tag = "102")]
+    Parked(List<ParkedMessage>),
 }
 
 /// A message that others are made of.
@@ -184,6 +192,9 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
         Ok(QueryResult::Purges(records)) => Kind::Purges(List { items: records.clone() }),
         Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
+        Ok(QueryResult::Recoveries(items)) => Kind::Recoveries(List { items: items.clone() }),
+        Ok(QueryResult::Cursors(items)) => Kind::Cursors(List { items: items.clone() }),
+        Ok(QueryResult::Parked(items)) => Kind::Parked(List { items: items.clone() }),
         Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
     };
@@ -239,6 +250,9 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Maintenance(status) => QueryResult::Maintenance(status),
         Kind::Purges(records) => QueryResult::Purges(records.items),
         Kind::Backups(backups) => QueryResult::Backups(backups),
+        Kind::Recoveries(list) => QueryResult::Recoveries(list.items),
+        Kind::Cursors(list) => QueryResult::Cursors(list.items),
+        Kind::Parked(list) => QueryResult::Parked(list.items),
         Kind::Approvals(approvals) => QueryResult::Approvals(approvals.items),
         Kind::Deeds(page) => QueryResult::Deeds(page.read()?),
         Kind::Members(members) => {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use engine::catalog::backup::{BackupConfig, Backups, Origin};
+use engine::catalog::recovery::{Founded, RecoveryJob};
 use engine::catalog::{
     Approval, AuditEventView, AuditPage, ClusterSettings, CredentialView, HubView, Lease, LeaseChange,
     LeaseMove, LeasePolicy, Link, Mode, NodeState, NodeView, PlacementView, ReplicaView, Role, Survive,
@@ -16,6 +17,7 @@ use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
+use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
@@ -105,6 +107,7 @@ fn hub() -> HubView {
 
 const CHARTER: ClusterSettings = ClusterSettings {
     backup_generation: 3,
+    recovery_version: 4,
     agreed: 2,
     version: 7,
     lock: 1,
@@ -139,6 +142,7 @@ fn placement() -> PlacementView {
         replicas: vec![replica(1, 4), replica(5, 6)],
         version: 2,
         left: vec![NodeId(9)],
+        founded: Some(Founded { lineage: 2, index: 40 }),
     }
 }
 
@@ -236,6 +240,9 @@ fn questions() -> Vec<Query> {
         Query::Maintenance,
         Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
+        Query::Recoveries,
+        Query::Cursors,
+        Query::Parked(ParkedId { to: 1, sequence: 2 }),
         Query::Reports,
         Query::Deeds { after: 7, limit: 100 },
     ]
@@ -364,6 +371,9 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Credentials(vec![credential()]),
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
+        QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
+        QueryResult::Cursors(vec![Cursors { sent: 2, ..Default::default() }]),
+        QueryResult::Parked(vec![ParkedMessage { target: "a".to_owned(), ..Default::default() }]),
         QueryResult::Backups(Box::new(Backups { cluster: "c".to_owned(), ..Default::default() })),
         QueryResult::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
         QueryResult::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
@@ -440,6 +450,9 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Maintenance => 29,
         Query::Backups => 30,
         Query::Purges { .. } => 31,
+        Query::Recoveries => 32,
+        Query::Cursors => 33,
+        Query::Parked(_) => 34,
     }
 }
 
@@ -477,6 +490,9 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Maintenance(_) => 27,
         QueryResult::Backups(_) => 28,
         QueryResult::Purges(_) => 29,
+        QueryResult::Recoveries(_) => 30,
+        QueryResult::Cursors(_) => 31,
+        QueryResult::Parked(_) => 32,
     }
 }
 
@@ -488,7 +504,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 32);
+    assert_no_gap(questions().iter().map(variant_of_question), 35);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -496,7 +512,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 30);
+    assert_no_gap(answers().iter().map(variant_of_answer), 33);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -1,0 +1,1 @@
+//! Recovery of partitions that have permanently lost their quorum, while the catalog has one.
