@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::AsOf;
 use crate::client::operations;
 use crate::json::wire_names;
 
@@ -197,6 +198,9 @@ pub struct AuditEventList {
     pub events: Vec<AuditEvent>,
     /// The newest event of the whole log.
     pub last: AuditCheckpoint,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// A position in the audit log. Store it elsewhere to detect later tampering. Number 0 precedes the first

@@ -6,7 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
 use crate::json::{present, wire_names};
-use crate::{Done, Purged};
+use crate::{AsOf, Done, Purged};
 
 operations! {
     /// Lists entities.
@@ -32,6 +32,9 @@ pub struct EntityList {
     /// Pass as `cursor` to get the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// A durable entity.
@@ -62,6 +65,9 @@ pub struct Entity {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(value_type = Option<serde_json::Value>)]
     pub state: Option<Box<RawValue>>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// A lock on an entity.

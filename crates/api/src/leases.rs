@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::AsOf;
 use crate::client::operations;
 use crate::json::{lenient, lenient_list, required_whole_number, whole_number, wire_names};
 
@@ -81,6 +82,9 @@ pub struct HubLease {
     /// applies.
     #[serde(rename = "silence_ms", skip_serializing_if = "Option::is_none")]
     pub failure_timeout_ms: Option<u32>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// A proposed failback that meets every condition except approval.
@@ -228,6 +232,9 @@ pub struct LeaseReceiptList {
     pub hub: String,
     /// The latest 100 changes, oldest first.
     pub changes: Vec<LeaseReceipt>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// The preflight result and outcome of a lease move.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::Reason;
+use crate::{AsOf, Reason};
 use crate::client::operations;
 use crate::json::{present, wire_names};
 
@@ -174,6 +174,9 @@ pub struct Schedule {
     pub updated_at: String,
     /// Increased by each such change. Pass it to an update to detect concurrent changes.
     pub generation: u64,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// Whether a schedule will tick again.
@@ -204,6 +207,9 @@ pub struct ScheduleList {
     /// Pass as `cursor` to get the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
 }
 
 /// A manually triggered run.

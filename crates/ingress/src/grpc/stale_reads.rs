@@ -52,7 +52,7 @@ pub(super) async fn answered<T>(
 
 fn unseen(why: &StaleReadError) -> Status {
     let code = match why {
-        StaleReadError::NoReplica(_) => &codes::NO_REPLICA_HERE,
+        StaleReadError::NoReplica(_) | StaleReadError::NoCatalog => &codes::NO_REPLICA_HERE,
         StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,
     };
     status::coded(code, Code::Unavailable, why.to_string())

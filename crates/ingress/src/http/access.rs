@@ -23,6 +23,7 @@ use server::node::credentials::{TOKEN_PREFIX, token_hash};
 use server::observe::{codes, rfc3339};
 
 use super::App;
+use super::stale_reads::{AgeMax, ReadMode};
 use super::extract::{Json, NamePath, NumberPath, Params, page_size};
 use super::permits::{Need, permit};
 use super::problem::Problem;
@@ -196,23 +197,27 @@ async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Resu
 #[utoipa::path(
     get, path = "/api/v1/audit",
     tag = "access", operation_id = "listDeeds",
-    params(AuditQuery),
+    params(AuditQuery, AgeMax),
     responses((status = 200, body = AuditEventList))
 )]
 async fn audit(
     State(app): State<App>,
     Params(query): Params<AuditQuery>,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<AuditEventList>, Problem> {
     app.allow(Action::Secure, Resource::Node)?;
     let (after, limit) = (query.after.unwrap_or(0), page_size(query.limit)?);
     if i64::try_from(after).is_err() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
+    let read = Box::pin(async {
     let page = app.node()?.deeds(after, limit).await?;
     // Names are optional, so a failed layout read must not hide the log.
-    let layout = app.backend.layout().await.unwrap_or_default();
+    Ok((page, app.backend.layout().await.unwrap_or_default()))
+    });
+    let ((page, layout), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
     let events = page.deeds.iter().map(|view| audit::to_event(view, &layout)).collect();
-    Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last) }))
+    Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of }))
 }
 
 fn role(name: RoleName) -> Role {

@@ -70,16 +70,29 @@ impl ReadMode {
         read: Answer<'_, T>,
     ) -> Result<(T, Option<AsOf>), Problem> {
         let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
-        let looked = StaleReads::new(backend.clock(), age_max).around(read).await;
-        let (found, seen) = looked.map_err(stale_read_problem)?;
-        Ok((found?, seen.map(staleness)))
+        read_in(StaleReads::new(backend.clock(), age_max), read).await
     }
+
+    /// Like [`Self::read`], for data that is stored in the catalog.
+    pub(super) async fn read_catalog<T>(
+        self,
+        backend: &dyn Backend,
+        read: Answer<'_, T>,
+    ) -> Result<(T, Option<AsOf>), Problem> {
+        let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
+        read_in(StaleReads::of_catalog(backend.clock(), age_max), read).await
+    }
+}
+
+async fn read_in<T>(scope: StaleReads, read: Answer<'_, T>) -> Result<(T, Option<AsOf>), Problem> {
+    let (found, seen) = scope.around(read).await.map_err(stale_read_problem)?;
+    Ok((found?, seen.map(staleness)))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
 fn stale_read_problem(why: StaleReadError) -> Problem {
     let code = match &why {
-        StaleReadError::NoReplica(_) => &codes::NO_REPLICA_HERE,
+        StaleReadError::NoReplica(_) | StaleReadError::NoCatalog => &codes::NO_REPLICA_HERE,
         StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,
     };
     Problem::new(code, why.to_string())

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::batch::{self, CHANGED, Outcome};
 use super::consent::Consent;
+use super::instance::local::{Local, hint_age};
 use super::instance::queue::Queue;
 use super::instance::restore::Restore;
 use super::instance::value;
@@ -27,6 +28,8 @@ pub(crate) enum Entity {
     Show {
         /// Entity id: @name@key
         id: String,
+        #[command(flatten)]
+        local: Local,
     },
     /// Send a one-way operation to an entity
     Signal(Signal),
@@ -78,6 +81,8 @@ pub(crate) struct List {
     /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
+        #[command(flatten)]
+        local: Local,
 }
 
 /// Arguments of `outlast entity signal`.
@@ -143,8 +148,10 @@ impl Entity {
         match self {
             Self::List(list) => list.run(global).await,
             Self::Restore(restore) => restore.run(global).await,
-            Self::Show { id } => {
-                output::show(&Client::of(global).send(api::show_entity(hub, &id)).await?, FIELDS, global)
+            Self::Show { id, local } => {
+                let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
+hint_age(entity.as_of.as_ref(), global);
+output::show(&entity, FIELDS, global)
             }
             Self::Signal(Signal { id, operation, data, at, queue }) => {
                 let data = data.as_deref().map(value).transpose()?;
@@ -171,7 +178,7 @@ impl Entity {
 
 impl List {
     async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all } = self;
+        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all, local } = self;
         let prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(prefix);
         let filter = api::EntityQuery {
             prefix,
@@ -183,7 +190,7 @@ impl List {
             ..Default::default()
         };
         let request = |api::PageQuery { limit, cursor }| {
-            api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() })
+            local.apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
         };
         let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
         output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)

@@ -52,7 +52,7 @@ impl Page for api::EntityList {
     const FIELD: &str = "entities";
 
     fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
-        (&self.entities, self.next.as_deref(), None)
+        (&self.entities, self.next.as_deref(), self.as_of.as_ref())
     }
 }
 

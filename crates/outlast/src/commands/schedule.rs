@@ -11,6 +11,7 @@ use server::observe::codes;
 use crate::cli::Global;
 use crate::client::Client;
 use crate::commands::consent::Consent;
+use crate::commands::instance::local::{Local, hint_age};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -36,11 +37,15 @@ pub(crate) enum Schedule {
         /// Maximum number of schedules
         #[arg(long, default_value_t = 100)]
         limit: usize,
+        #[command(flatten)]
+        local: Local,
     },
     /// Show a schedule
     Show {
         /// Schedule name
         name: String,
+        #[command(flatten)]
+        local: Local,
     },
     /// Pause a schedule
     Pause {
@@ -218,12 +223,13 @@ impl Schedule {
         let request = match self {
             Self::Create(spec) => api::create_schedule(hub, &spec.name, &spec.body(Default::default())?),
             Self::Update(spec) => return output::show(&spec.update(&client, hub).await?, COLUMNS, global),
-            Self::Show { name } => api::show_schedule(hub, &name),
+            Self::Show { name, local } => local.apply(api::show_schedule(hub, &name)),
             Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
             Self::Resume { name } => api::resume_schedule(hub, &name),
-            Self::List { cursor, limit } => {
+            Self::List { cursor, limit, local } => {
                 let page = api::ScheduleQuery { cursor, limit: Some(limit) };
-                let list = client.send(api::list_schedules(hub, &page)).await?;
+                let list = client.send(local.apply(api::list_schedules(hub, &page))).await?;
+hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
                 super::pages::hint_cursor(list.next.as_deref(), global);
                 return Ok(Exit::Done);
@@ -240,7 +246,9 @@ impl Schedule {
                 return Ok(Exit::Done);
             }
         };
-        output::show(&client.send(request).await?, COLUMNS, global)
+        let schedule = client.send(request).await?;
+hint_age(schedule.as_of.as_ref(), global);
+output::show(&schedule, COLUMNS, global)
     }
 }
 

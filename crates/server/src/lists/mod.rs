@@ -88,7 +88,7 @@ pub async fn entities(
     states: States,
 ) -> Result<Page<EntityView>, Unavailable> {
     let listed =
-        Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
+        Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
             let page = hub.entities(partition, filter.clone(), after, limit).await?;
             Ok(Part { items: page.entities, next: page.next })
         });
@@ -114,7 +114,7 @@ pub async fn schedules(
     from: Place<String>,
     size: usize,
 ) -> Result<Page<ScheduleView>, Unavailable> {
-    let read = Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
+    let read = Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
         let limit = limit.min(SCHEDULES_AT_ONCE);
         Ok(Part::up_to(limit, hub.schedules(partition, after, limit).await?))
     });

@@ -26,6 +26,7 @@ use crate::partition::executor::HubLinks;
 use crate::partition::log_writer;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
+use crate::partition::replica::stale_reads::StaleReads;
 use crate::partition::watch::Watchers;
 use crate::peers::bulk::Bulk;
 use crate::peers::fail_fast;
@@ -171,6 +172,10 @@ impl Node {
     }
 
     pub(super) async fn ask_catalog(&self, question: Query) -> Result<QueryResult, Unavailable> {
+        if let Some(scope) = StaleReads::now().filter(|scope| scope.reads_catalog) {
+            let replica = (PartitionId(0), || self.catalog.local());
+            return Box::pin(scope.ask(replica, &self.catalog_admission, question)).await;
+        }
         self.catalog.route.ask(&self.catalog_admission, question, None).await
     }
 

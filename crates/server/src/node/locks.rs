@@ -18,7 +18,7 @@ impl Hub {
         late: fn() -> Late,
     ) -> Result<Vec<LockedEntity>, Unavailable> {
         let mut asked = Vec::new();
-        for partition in self.partition_ids() {
+        for partition in self.partitions_shown() {
             asked.push(self.locks_of(partition, late()));
         }
         Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())

@@ -9,6 +9,7 @@ use server::admin::locks;
 use server::lists::{self, Place};
 use server::node::Hub;
 use server::partition::messages::Unavailable;
+use server::partition::replica::stale_reads::StaleReads;
 use server::peers::bulk;
 
 use super::{EntityFilter, EntityPage};
@@ -63,7 +64,8 @@ async fn with_issues(
     is_in_circle: bool,
 ) -> Result<Option<Entity>, Unavailable> {
     let LockedEntity { entity, holder, waiters } = lock;
-    let is_orphaned = hub.is_orphaned(&holder.section).await?;
+    // A stale replica may not have the holder yet.
+    let is_orphaned = !StaleReads::is_active() && hub.is_orphaned(&holder.section).await?;
     // Read after the orphan check: a lock released in between was not orphaned.
     let view = hub.entity(entity, false).await?.filter(|view| view.lock.as_ref() == Some(holder));
     let Some(mut shown) = view.map(|view| to_api(hub, view)) else { return Ok(None) };
@@ -83,6 +85,7 @@ pub(in crate::http) async fn show(hub: &Hub, id: &EntityId) -> Result<Option<Ent
 
 fn to_api(hub: &Hub, view: EntityView) -> Entity {
     Entity {
+        as_of: None,
         id: view.entity.as_str().to_owned(),
         name: view.entity.name().to_owned(),
         key: view.entity.key().to_owned(),

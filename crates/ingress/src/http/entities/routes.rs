@@ -25,6 +25,7 @@ use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
 use crate::http::route_table::{Route, declare_routes};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::routes::actions::{Idempotency, refused};
 use crate::http::{App, cursor};
 
@@ -78,35 +79,36 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/entities",
     tag = "entities", operation_id = "listEntities",
-    params(("hub" = String, Path), EntityQuery),
+    params(("hub" = String, Path), EntityQuery, AgeMax),
     responses((status = 200, body = EntityList))
 )]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
     Params(listing): Params<EntityQuery>,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<EntityList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let filter = parse_filter(&listing)?;
     let limit = page_size(listing.limit)?;
     let name = format!("entities of {hub}: {filter:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let page = app.backend.entities(hub, filter, after, limit).await?;
+    let (page, as_of) = read_mode.read(&*app.backend, app.backend.entities(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
-    Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next }))
+    Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next, as_of }))
 }
 
 /// Returns an entity with its state.
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/entities/{id}",
     tag = "entities", operation_id = "showEntity",
-    params(("hub" = String, Path), ("id" = String, Path)),
+    params(("hub" = String, Path), ("id" = String, Path), AgeMax),
     responses((status = 200, body = Entity))
 )]
-async fn show(State(app): State<App>, path: EntityPath) -> Result<JsonBody<Entity>, Problem> {
+async fn show(State(app): State<App>, path: EntityPath, read_mode: ReadMode) -> Result<JsonBody<Entity>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
-    let found = app.backend.entity(path.hub, path.id.clone()).await?;
-    found.map(JsonBody).ok_or_else(|| not_found(&path.id))
+    let (found, as_of) = read_mode.read(&*app.backend, app.backend.entity(path.hub, path.id.clone())).await?;
+    found.map(|entity| JsonBody(Entity { as_of, ..entity })).ok_or_else(|| not_found(&path.id))
 }
 
 /// Sends a one-way operation to an entity.

@@ -16,6 +16,7 @@ use crate::http::tests::{Api, Fake};
 /// An entity as somebody sees who asked for its state.
 pub(in crate::http) fn entity(key: &str, state: Option<&str>) -> Entity {
     Entity {
+        as_of: None,
         id: format!("@counter@{key}"),
         name: "counter".to_owned(),
         key: key.to_owned(),

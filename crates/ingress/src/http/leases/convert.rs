@@ -20,6 +20,7 @@ use crate::http::problem::Problem;
 pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
     let wanted = &lease.policy;
     HubLease {
+        as_of: None,
         schema: SCHEMA,
         hub: hub.to_owned(),
         owner: lease.owner.clone(),

@@ -20,6 +20,7 @@ use crate::http::extract::{HubPath, Json, OptionalJson};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 
 /// Attempts to set a policy while the lease changes concurrently.
 const POLICY_TRIES_MAX: usize = 5;
@@ -39,31 +40,35 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/lease",
     tag = "lease", operation_id = "showLease",
-    params(("hub" = String, Path)),
+    params(("hub" = String, Path), AgeMax),
     responses((status = 200, body = HubLease))
 )]
-async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
+async fn show(State(app): State<App>, HubPath(hub): HubPath, read_mode: ReadMode) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let status = app.backend.sight_of_lease(hub.clone()).await?;
-    Ok(JsonBody(convert::lease(&status.lease, &hub)))
+    let (status, as_of) = read_mode.read_catalog(&*app.backend, app.backend.sight_of_lease(hub.clone())).await?;
+    Ok(JsonBody(HubLease { as_of, ..convert::lease(&status.lease, &hub) }))
 }
 
 /// Lists the receipts of lease changes.
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/lease/changes",
     tag = "lease", operation_id = "listLeaseChanges",
-    params(("hub" = String, Path)),
+    params(("hub" = String, Path), AgeMax),
     responses((status = 200, body = LeaseReceiptList))
 )]
 async fn changes(
     State(app): State<App>,
     HubPath(hub): HubPath,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<LeaseReceiptList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let status = app.backend.sight_of_lease(hub.clone()).await?;
-    let (_, changes) = app.backend.lease_and_changes(HubId(status.lease.hub)).await?;
+    let read = Box::pin(async {
+        let status = app.backend.sight_of_lease(hub.clone()).await?;
+        app.backend.lease_and_changes(HubId(status.lease.hub)).await
+    });
+    let ((_, changes), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
     let changes = changes.iter().map(convert::receipt).collect();
-    Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes }))
+    Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes, as_of }))
 }
 
 /// Moves the lease to another site or app.

@@ -120,6 +120,7 @@ pub(super) fn shown(view: ScheduleView) -> Schedule {
     };
     let moment = |moment: Option<engine::partition::command::Moment>| moment.map(|at| time(at.into()));
     Schedule {
+        as_of: None,
         name: view.name,
         generation: view.generation,
         orchestration: spec.orchestration,

@@ -19,6 +19,7 @@ use crate::http::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::routes::actions::Idempotency;
 use crate::http::{App, cursor};
 
@@ -39,38 +40,41 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/schedules",
     tag = "schedules", operation_id = "listSchedules",
-    params(("hub" = String, Path), ScheduleQuery),
+    params(("hub" = String, Path), ScheduleQuery, AgeMax),
     responses((status = 200, body = ScheduleList))
 )]
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
     Params(paging): Params<ScheduleQuery>,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<ScheduleList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let limit = page_size(paging.limit)?;
     let name = format!("schedules of {hub}");
     let after = paging.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (schedules, next) = app.backend.schedules(hub, after, limit).await?;
+    let ((schedules, next), as_of) = read_mode.read(&*app.backend, app.backend.schedules(hub, after, limit)).await?;
     let next = next.map(|place| cursor::write(&name, &place));
-    Ok(JsonBody(ScheduleList { schema: SCHEMA, schedules, next }))
+    Ok(JsonBody(ScheduleList { schema: SCHEMA, schedules, next, as_of }))
 }
 
 /// Returns a schedule.
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/schedules/{name}",
     tag = "schedules", operation_id = "showSchedule",
-    params(("hub" = String, Path), ("name" = String, Path)),
+    params(("hub" = String, Path), ("name" = String, Path), AgeMax),
     responses((status = 200, body = Schedule))
 )]
 async fn show(
     State(app): State<App>,
     HubPath(hub): HubPath,
     NamePath(name): NamePath,
+    read_mode: ReadMode,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let name = parse::name(&name)?;
-    shown(&app, hub, name).await
+    let (JsonBody(schedule), as_of) = read_mode.read(&*app.backend, Box::pin(shown(&app, hub, name))).await?;
+    Ok(JsonBody(Schedule { as_of, ..schedule }))
 }
 
 async fn shown(app: &App, hub: String, name: String) -> Result<JsonBody<Schedule>, Problem> {

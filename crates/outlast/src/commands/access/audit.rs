@@ -10,6 +10,7 @@ use server::observe::codes;
 
 use crate::cli::Global;
 use crate::client::Client;
+use crate::commands::instance::local::{Local, hint_age};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, id_column, wide};
 
@@ -24,12 +25,16 @@ pub(crate) enum Audit {
         /// Maximum number of events
         #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1_000))]
         limit: u16,
+        #[command(flatten)]
+        local: Local,
     },
     /// Verify that no event was modified, removed or reordered. Exits with 8 if one was
     Verify {
         /// Checkpoint from an earlier run, which the log must still contain
         #[arg(long, alias = "through", value_name = "NUMBER:HASH")]
         checkpoint: Option<String>,
+        #[command(flatten)]
+        local: Local,
     },
 }
 
@@ -64,17 +69,18 @@ impl Audit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         match self {
-            Self::List { after, limit } => {
-                let list = client.send(page(after, limit)).await?;
+            Self::List { after, limit, local } => {
+                let list = client.send(local.apply(page(after, limit))).await?;
+hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "deeds", &list.events, COLUMNS, global)?;
                 if let Some(event) = list.events.last().filter(|event| event.number != list.last.number) {
                     global.hint(&format!("there are more; continue with --after {}", event.number));
                 }
                 Ok(Exit::Done)
             }
-            Self::Verify { checkpoint } => {
+            Self::Verify { checkpoint, local } => {
                 let expected = checkpoint.as_deref().map(parse_checkpoint).transpose()?;
-                let api::AuditCheckpoint { number, hash } = verify(&client, expected).await?;
+                let api::AuditCheckpoint { number, hash } = verify(&client, expected, local, global).await?;
                 let verified = Verified { schema: 1, checkpoint: format!("{number}:{hash}"), number, hash };
                 output::show(&Document::new(verified), VERIFIED, global)
             }
@@ -90,12 +96,15 @@ fn page(after: u64, limit: u16) -> api::Request<api::AuditEventList> {
 async fn verify(
     client: &Client,
     mut expected: Option<api::AuditCheckpoint>,
+    local: Local,
+    global: &Global,
 ) -> Result<api::AuditCheckpoint, Failed> {
     let mut reached = api::AuditCheckpoint::default();
     // Every log contains the empty checkpoint.
     expected.take_if(|expected| *expected == reached);
     loop {
-        let list = client.send(page(reached.number, 1_000)).await?;
+        let list = client.send(local.apply(page(reached.number, 1_000))).await?;
+hint_age(list.as_of.as_ref().filter(|_| reached.number == 0), global);
         for event in &list.events {
             reached = verify_next(&reached, event).map_err(|broken| tampered(&broken.to_string()))?;
             if expected.take_if(|it| it.number == reached.number).is_some_and(|it| it != reached) {

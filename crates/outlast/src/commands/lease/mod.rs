@@ -15,6 +15,7 @@ pub(crate) use self::tables::party;
 use self::tables::{LEASE, RECEIPT};
 use crate::cli::Global;
 use crate::client::Client;
+use crate::commands::instance::local::{Local, hint_age};
 use crate::failed::{Exit, Failed};
 use crate::output;
 
@@ -25,11 +26,15 @@ pub(crate) enum Lease {
     Show {
         /// Task hub name [default: the value of --hub]
         hub: Option<String>,
+        #[command(flatten)]
+        local: Local,
     },
     /// List the receipts of past ownership changes
     History {
         /// Task hub name [default: the value of --hub]
         hub: Option<String>,
+        #[command(flatten)]
+        local: Local,
     },
     /// Hand a task hub over to another site or app
     Handover {
@@ -96,12 +101,17 @@ pub(crate) enum Lease {
 
 impl Lease {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let show = async |request| output::show(&Client::of(global).send(request).await?, LEASE, global);
+        let show = async |request: api::Request<api::HubLease>| {
+let lease = Client::of(global).send(request).await?;
+hint_age(lease.as_of.as_ref(), global);
+output::show(&lease, LEASE, global)
+};
         match self {
-            Self::Show { hub } => show(api::show_lease(hub.as_ref().unwrap_or(&global.hub))).await,
-            Self::History { hub } => {
+            Self::Show { hub, local } => show(local.apply(api::show_lease(hub.as_ref().unwrap_or(&global.hub)))).await,
+            Self::History { hub, local } => {
                 let request = api::list_lease_changes(hub.as_ref().unwrap_or(&global.hub));
-                let list = Client::of(global).send(request).await?;
+                let list = Client::of(global).send(local.apply(request)).await?;
+hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "changes", &list.changes, RECEIPT, global)
             }
             Self::Handover { hub, to, app, moving } => {

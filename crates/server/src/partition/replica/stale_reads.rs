@@ -30,6 +30,7 @@ tokio::task_local! {
 pub struct StaleReads {
     clock: Arc<dyn Clock>,
     age_max: Option<Duration>,
+    pub(crate) reads_catalog: bool,
     inside: Mutex<Inner>,
 }
 
@@ -63,6 +64,9 @@ pub enum StaleReadError {
     /// This node has no rows of the partition.
     #[error("this node has no replica of partition {0}")]
     NoReplica(PartitionId),
+    /// This node has no rows of the catalog.
+    #[error("this node has no replica of the catalog; ask a seed node that is not a witness")]
+    NoCatalog,
     /// It is older than the caller allows.
     #[error("the staleness of this node's replica of partition {partition} is {}; the limit is {allowed:?}", shown(.age.as_ref()))]
     TooOld {
@@ -82,7 +86,17 @@ fn shown(age: Option<&Duration>) -> String {
 impl StaleReads {
     /// Accepts results up to `age_max` old, or of any age if `None`.
     pub fn new(clock: Arc<dyn Clock>, age_max: Option<Duration>) -> Self {
-        Self { clock, age_max, inside: Mutex::default() }
+        Self { clock, age_max, reads_catalog: false, inside: Mutex::default() }
+    }
+
+    /// Like [`Self::new`], for catalog queries. Do not look up hubs in this scope: a stale catalog could reopen one.
+    pub fn of_catalog(clock: Arc<dyn Clock>, age_max: Option<Duration>) -> Self {
+        Self { reads_catalog: true, ..Self::new(clock, age_max) }
+    }
+
+    /// Whether the current task's queries are served locally.
+    pub fn is_active() -> bool {
+        Self::now().is_some()
     }
 
     /// Runs a future with its queries served locally, and reports the stalest read, if any. A
@@ -95,6 +109,7 @@ impl StaleReads {
         let done = LOOKING.scope(Arc::clone(&looking), does).await;
         let inside = std::mem::take(&mut *looking.lock());
         match inside.refused {
+            Some(StaleReadError::NoReplica(_)) if looking.reads_catalog => Err(StaleReadError::NoCatalog),
             Some(why) => Err(why),
             None => Ok((done, inside.oldest.map(|seen| StaleRead { missing: inside.missing, ..seen }))),
         }
