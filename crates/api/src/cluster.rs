@@ -70,6 +70,9 @@ pub struct ClusterNode {
     /// are unresponsive for replacement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<String>,
+    /// Time of the cached catalog data, if the catalog is unavailable. In a list, see the list.
+    #[serde(rename = "heard_at", skip_serializing_if = "Option::is_none")]
+    pub cached_at: Option<String>,
 }
 
 /// Whether a node accepts replicas.
@@ -161,6 +164,9 @@ pub struct ClusterPlan {
     pub moves: Vec<PlannedMove>,
     /// Replicas that must move but have no destination, at most 100.
     pub blocked: Vec<StuckReplica>,
+    /// Time of the cached catalog data, if the catalog is unavailable.
+    #[serde(rename = "heard_at", skip_serializing_if = "Option::is_none")]
+    pub cached_at: Option<String>,
 }
 
 /// The effect of losing fault domains of one level.

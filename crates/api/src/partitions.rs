@@ -42,6 +42,9 @@ pub struct Partition {
     /// ID of the leader's node, as known to the responding node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
+    /// Time of the cached catalog data, if the catalog is unavailable. In a list, see the list.
+    #[serde(rename = "heard_at", skip_serializing_if = "Option::is_none")]
+    pub cached_at: Option<String>,
 }
 
 /// One replica of a partition.

@@ -6,6 +6,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{MatchedPath, Request, State};
@@ -16,7 +17,7 @@ use server::auth::PROBE_HEADER;
 use server::observe::codes;
 
 use super::problem::Problem;
-use super::{App, CALLER, extract, openapi, permits};
+use super::{App, CALLER, extract, functions, openapi, permits};
 use crate::unread::Unread;
 
 const HEADERS: [(HeaderName, &str); 6] = [
@@ -63,6 +64,16 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let time = app.backend.monotonic().saturating_sub(begun);
     app.metrics.requests.http_answered(method, &route, response.status().as_u16(), time);
     response
+}
+
+/// Ends an admin request's wait for a group in declared quorum loss. The Durable Functions API waits as SDK calls do.
+pub(super) async fn fail_fast(request: Request, next: Next) -> Response {
+    /// Lets a node that was started just now connect.
+    const GRACE: Duration = Duration::from_secs(1);
+    if request.uri().path().starts_with(functions::BASE) {
+        return next.run(request).await;
+    }
+    server::peers::fail_fast::around(GRACE, next.run(request)).await
 }
 
 /// Rejects a query or body that the handler would ignore, so a misplaced `dry_run` never runs for real.

@@ -35,6 +35,7 @@ use server::observe::metrics::Metrics;
 use server::partition::messages::Unavailable;
 use server::partition::watch::Until;
 use server::peers::bulk::Bulk;
+use server::peers::fail_fast;
 use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
@@ -342,10 +343,15 @@ impl Backend for NodeApi {
     fn layout_or_cached(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
         Box::pin(async move {
             let node = self.node()?;
-            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, node.layout()).await {
+            let read = fail_fast::around(Duration::ZERO, node.layout());
+if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, read).await {
                 return Ok((node.with_voters(layout, &voters, SOON).await, None));
             }
-            let mut layout = node.layout_heard_last();
+            // A single node has no cache, and its catalog can only be slow.
+if !node.is_one_of_several() {
+return Ok((node.layout_with_voters(&voters, SOON).await?, None));
+}
+let mut layout = node.layout_last_known();
             if layout.nodes.is_empty() {
                 return Err(unavailable(Unavailable::NotLeading));
             }

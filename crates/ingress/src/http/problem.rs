@@ -18,12 +18,18 @@ pub struct Problem {
     detail: String,
     /// Overrides the code's status, for compatibility with another API.
     status: Option<StatusCode>,
+    next: &'static str,
 }
 
 impl Problem {
     /// `detail` describes this occurrence, including the relevant values.
     pub fn new(code: &'static Code, detail: impl Into<String>) -> Self {
-        Self { code, detail: detail.into(), status: None }
+        Self { code, detail: detail.into(), status: None, next: code.next }
+    }
+
+    /// Overrides the code's recommended action.
+    pub(super) fn with_next(self, next: &'static str) -> Self {
+        Self { next, ..self }
     }
 
     /// Overrides the HTTP status.
@@ -87,7 +93,7 @@ impl Problem {
             status: self.status().as_u16(),
             code: self.code.id.to_owned(),
             detail: self.detail.clone(),
-            next: self.code.next.to_owned(),
+            next: self.next.to_owned(),
         }
     }
 }

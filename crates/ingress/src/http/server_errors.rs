@@ -1,10 +1,12 @@
 //! Converts server errors to problems.
 
+use engine::catalog::CATALOG;
 use server::admin::AdminError;
 use server::node::HubError;
 use server::node::access::barred;
 use server::observe::codes;
 use server::partition::messages::Unavailable;
+use server::peers::fail_fast;
 
 use super::problem::Problem;
 
@@ -20,6 +22,12 @@ pub(super) fn unavailable(error: Unavailable) -> Problem {
         Unavailable::TooLarge { .. } => &codes::PAYLOAD_TOO_LARGE,
         Unavailable::Unknown => &codes::OUTCOME_UNKNOWN,
     };
+    // The code stays the same, because callers retry on it.
+    if let (Unavailable::NotLeading | Unavailable::NotServing, Some((hub, partition))) = (&error, fail_fast::cause()) {
+        let group = if hub == CATALOG { "the catalog".to_owned() } else { format!("partition {partition}") };
+        let detail = format!("{group} has lost its quorum ({}); nothing was changed", codes::QUORUM_LOST);
+        return Problem::new(code, detail).with_next(codes::QUORUM_LOST.next);
+    }
     Problem::new(code, error.to_string())
 }
 

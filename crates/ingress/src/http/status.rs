@@ -15,6 +15,7 @@ use server::admin::warnings::{
 use server::health;
 use server::observe::{codes, rfc3339};
 use server::partition::messages::Unavailable;
+use server::peers::fail_fast;
 
 use super::backend::Backend as _;
 use super::convert;
@@ -98,7 +99,7 @@ impl NodeApi {
     /// The node's current status.
     pub(super) async fn now(&self) -> NodeStatus {
         self.set_gauges();
-        let (hubs, silent) = self.hubs_soon().await;
+        let (hubs, silent) = fail_fast::around(Duration::ZERO, self.hubs_soon()).await;
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
         let mut standing = health::standing(&self.config, &self.metrics);
@@ -156,5 +157,5 @@ impl NodeApi {
 
 /// Returns `None` on an error or timeout.
 pub(super) async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
-    tokio::time::timeout(SOON, answer).await.ok()?.ok()
+    tokio::time::timeout(SOON, fail_fast::around(Duration::ZERO, answer)).await.ok()?.ok()
 }

@@ -179,7 +179,9 @@ impl Partition {
                 (api::rebuild_replica(&name, partition, &api::RebuildReplicaQuery { on, dry_run }), dry_run)
             }
         };
-        output::show(&client.dry_if(dry_run).send(request).await?, COLUMNS, global)?;
+        let partition = client.dry_if(dry_run).send(request).await?;
+output::show(&partition, COLUMNS, global)?;
+hint_cached(partition.cached_at.as_deref(), global);
         hint_dry_run(dry_run, global);
         Ok(Exit::Done)
     }

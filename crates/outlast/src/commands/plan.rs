@@ -54,6 +54,7 @@ fn domains(level: &api::LevelTolerance, filter: fn(&api::DomainLoss) -> bool) ->
 pub(crate) async fn run(global: &Global) -> Result<Exit, Failed> {
     let plan = Client::of(global).send(api::show_cluster_plan()).await?;
     output::print(&text(&plan, &Look::of(global)))?;
+    super::node::hint_cached(plan.cached_at.as_deref(), global);
     plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
     for api::StuckReplica { hub, partition, node, why } in plan.blocked.iter().take(BLOCKED_MAX) {
         let (hub, why) = (hub_name(hub.as_deref()), cell::plain(why));

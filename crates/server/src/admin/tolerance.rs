@@ -24,6 +24,7 @@ pub fn plan(layout: &Layout) -> ClusterPlan {
     let unsure = unsure(layout);
     ClusterPlan {
         schema: SCHEMA,
+        cached_at: None,
         nodes: layout.nodes.len(),
         levels: seen.levels.iter().map(level).collect(),
         hubs: hub_tolerances(layout, &seen, &unsure),

@@ -97,8 +97,9 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Probl
 )]
 async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let layout = app.backend.layout().await?;
-    Ok(JsonBody(convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements))))
+    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+    let found = convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements));
+    Ok(JsonBody(ClusterNode { cached_at: cached_at.map(rfc3339::since_1970), ..found }))
 }
 
 /// Drains a node.
@@ -219,9 +220,10 @@ pub(super) async fn partition(
     PartitionPath(hub, number): PartitionPath,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
+    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
+let cached_at = cached_at.map(rfc3339::since_1970);
     let found = of_hub(&layout, &hub)?.into_iter().find(|partition| partition.partition == number);
-    found.map(JsonBody).ok_or_else(|| {
+    found.map(|found| JsonBody(Partition { cached_at, ..found })).ok_or_else(|| {
         Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"))
     })
 }
@@ -275,5 +277,7 @@ fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
 )]
 async fn plan(State(app): State<App>) -> Result<JsonBody<ClusterPlan>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(tolerance::plan(&app.backend.layout_with(VotersOf::All).await?)))
+    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::All).await?;
+    let plan = tolerance::plan(&layout);
+    Ok(JsonBody(ClusterPlan { cached_at: cached_at.map(rfc3339::since_1970), ..plan }))
 }

@@ -126,17 +126,17 @@ super::codes! { PEER_CODES
     Warning CATALOG_SILENT "OL-5031" "catalog is unavailable" {
         "No catalog leader responds: a quorum of seed nodes is down or unreachable from this node."
         "Existing task hubs keep running while node leases last (OL-4009). Hubs cannot be created or changed, and nodes cannot join. Hub details come from a cache and show when it was last updated."
-        "Find the disconnected nodes with `outlast node list` or in the log, then restore them or the network."
+        "Find the disconnected nodes with `outlast recovery status`, then restore them or the network."
     }
     Warning PARTITION_LEADERLESS "OL-5032" "partitions have no leader" {
         "This node knows no Raft leader for some partitions of a task hub. An election is in progress, or they have lost quorum."
         "Requests for these partitions wait 15 seconds (up to 45 if their deadline allows) and are then rejected without effect. No acknowledged data is lost."
-        "An election takes a second or two. If this persists, find the replicas with `outlast partition list HUB`. A quorum must be running with free disk space, plus one more replica if a node has logged `OL-5005`."
+        "An election takes a second or two. If this persists, run `outlast recovery status`. A quorum must be running with free disk space, plus one more replica if a node has logged `OL-5005`."
     }
     Warning NODE_SILENT "OL-5033" "node is unresponsive" {
         "No peer can reach the node: it is down or isolated. A node whose WAL has failed (OL-S001) or stalled (OL-S016) also counts as unresponsive, even if it is reachable."
         "Its replicas are unavailable. After `placement.replace_after`, they are rebuilt on other eligible nodes, unless at least half of all nodes are unresponsive."
-        "Restart the node, or repair its network or disk. If it is permanently lost, wait for its replicas to be replaced, then run `outlast node remove --force`. A three-node cluster needs a new node first; `outlast cluster plan` lists replicas without a destination."
+        "Restart the node, or repair its network or disk. If it is permanently lost and `outlast recovery status` shows no quorum loss, wait for its replicas to be replaced, then run `outlast node remove --force`. A three-node cluster needs a new node first; `outlast cluster plan` lists replicas without a destination."
     }
     Warning CATALOG_NOT_KEPT "OL-5034" "catalog cache is unwritable or corrupt" {
         "The node caches task hubs and nodes in `DATA_DIR/cluster/catalog` so that it can start while the catalog has no quorum. This file cannot be written or is corrupt."
