@@ -125,7 +125,7 @@ pub struct ReplicaDiagnosis {
     pub node: String,
     /// Whether it stores only the log.
     pub witness: bool,
-    /// `leader`, `follower`, `candidate`, `learner`, `sealed`, `halted`, `corrupt`, `closed`, `stalled`, `missing` (its
+    /// `leader`, `follower`, `candidate`, `learner`, `sealed`, `halted`, `corrupt`, `closed`, `missing` (its
     /// node does not have it), `unreported` (its node is up but did not answer) or `unreachable`.
     pub state: String,
     /// Absent if its log could not be read.
@@ -156,7 +156,7 @@ pub struct ReplicaLog {
     pub commit_index: u64,
     /// Highest index applied to its rows.
     pub applied_index: u64,
-    /// Highest index in its table file.
+    /// Highest index in its table file. For a closed replica, this and `applied_index` are lower bounds.
     pub checkpoint_index: u64,
     /// Replica IDs of the voters, including outgoing ones during a membership change.
     pub voters: Vec<u64>,
@@ -184,6 +184,9 @@ pub struct OpenRecovery {
     pub partitions: Vec<u32>,
     /// Its current stage.
     pub stage: String,
+    /// Why the stage does not advance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
     /// Whether it waits for `recovery decide`.
     pub decision_pending: bool,
 }

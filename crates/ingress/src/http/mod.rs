@@ -120,6 +120,16 @@ impl App {
         }
     }
 
+    /// Like [`Self::note`], for operations that must work without the catalog: falls back to the node's log.
+    async fn note_or_log(&self, deed: &str, hub: &str, what: &str) -> Result<(), Problem> {
+        const AUDIT_WAIT: Duration = Duration::from_secs(1);
+        let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
+        if !matches!(tokio::time::timeout(AUDIT_WAIT, self.note(deed, hub, what.to_owned())).await, Ok(Ok(()))) {
+            tracing::warn!(code, by, deed, hub, what, "could not confirm this event in the audit log");
+        }
+        Ok(())
+    }
+
     /// Records an audit event under the caller's name.
     async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
         let noting = catalog::Command::RecordAuditEvent(deed(verb, on, &detail));

@@ -150,6 +150,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::REPORT_REFUSED, StatusCode::CONFLICT),
     (&codes::REPORT_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::REPLICAS_STAY, StatusCode::CONFLICT),
+    (&codes::RESTART_REFUSED, StatusCode::CONFLICT),
     (&codes::NODES_OLDER, StatusCode::CONFLICT),
     (&codes::INBOX_FULL, StatusCode::TOO_MANY_REQUESTS),
     (&codes::ENTITY_NOT_FOUND, StatusCode::NOT_FOUND),

@@ -123,9 +123,6 @@ async fn drop_write(
     decide(&app, number, ("drop-queued", "queued-dropped"), Queued::drop_write).await
 }
 
-/// Timeout for auditing a decision. When writes are queued, the catalog may be unreachable too.
-const AUDIT_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
-
 async fn decide(
     app: &App,
     number: u64,
@@ -141,24 +138,11 @@ async fn decide(
     app.allow(Action::Read, Resource::Hub(&hub)).map_err(|_| missing())?;
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
-    let by = app.caller()?.name().to_owned();
-    let note = async |deed| {
-        if !matches!(tokio::time::timeout(AUDIT_WAIT, app.note(deed, &hub, what.clone())).await, Ok(Ok(()))) {
-            tracing::warn!(
-                code = codes::CATALOG_SILENT.id,
-                by,
-                deed,
-                hub,
-                what,
-                "could not confirm this event in the audit log"
-            );
-        }
-    };
-    note(intent).await;
+    app.note_or_log(intent, &hub, &what).await?;
     if !how(queued, number).map_err(|trouble| problem(&trouble))? {
         return Err(missing());
     }
-    note(outcome).await;
+    app.note_or_log(outcome, &hub, &what).await?;
     found().map(to_api).map(JsonBody)
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::{LockSummary, NodeStatus, SCHEMA, Warning};
 use engine::catalog::{HubView, Lease, Lock};
+use server::admin::diagnosis::findings;
 use server::admin::locks;
 use server::admin::warnings::{
     catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
@@ -113,7 +114,7 @@ impl NodeApi {
         let ready = is_ready && unserved.is_none() && !self.has_halted();
         let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(unserved).chain(silent);
         let warnings: Vec<Warning> = warnings.collect();
-        NodeStatus {
+        let mut status = NodeStatus {
             schema: SCHEMA,
             node: self.name(),
             version: outlast_proto::VERSION.to_owned(),
@@ -128,7 +129,11 @@ impl NodeApi {
             notices: Vec::from_iter(without_backup(&hubs)),
             warnings,
             hubs,
+        };
+        if let Some(node) = self.node.get() {
+            findings::declare_quorum_loss(node, &mut status);
         }
+        status
     }
 
     fn name(&self) -> String {

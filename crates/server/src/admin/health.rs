@@ -40,11 +40,13 @@ pub struct HealthInputs {
     pub node: NodeId,
     /// That node's findings about itself.
     pub node_findings: Vec<Finding>,
+    /// From [`super::diagnosis::findings::health`].
+    pub diagnosis: Vec<(Subject, Finding)>,
 }
 
 /// Evaluates the health of the cluster and each of its components.
 pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> ClusterHealth {
-    let HealthInputs { layout, cached_at, reports, locks, leases, node, node_findings } = inputs;
+    let HealthInputs { layout, cached_at, reports, locks, leases, node, node_findings, diagnosis } = inputs;
     let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
@@ -60,6 +62,9 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Partition(hub, partition))) {
             findings.push(finding);
         }
+    }
+    for (subject, finding) in diagnosis {
+        found.entry(subject).and_modify(|findings| findings.push(finding));
     }
     for (hub, summary) in locks {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(hub))) {

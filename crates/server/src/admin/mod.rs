@@ -5,6 +5,7 @@
 
 pub mod audit;
 pub mod convert;
+pub mod diagnosis;
 mod error;
 pub mod handover;
 pub mod health;

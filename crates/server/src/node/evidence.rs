@@ -155,6 +155,7 @@ impl Node {
 
     async fn report_replicas(&self, Request { groups, wait_ms }: Request) -> Report {
         let groups: BTreeSet<Group> = groups.into_iter().map(GroupId::key).collect();
+        let is_restarting = groups.iter().any(|group| self.hearing.is_restarting(*group));
         let (mut closed, me) = (self.closed_replicas(&groups), self.gateway().me());
         let open =
             Vec::from_iter(groups.iter().filter_map(|(hub, partition)| self.seats.get(*hub, *partition)));
@@ -176,7 +177,7 @@ impl Node {
             });
         }
         let running = join_all(inspections).await;
-        let is_partial = running.iter().any(Option::is_none);
+        let is_partial = is_restarting || running.iter().any(Option::is_none);
         let closed = closed.into_iter().map(|(key, evidence)| ReplicaReport {
             group: GroupId::of(place_of(key)),
             evidence,

@@ -627,7 +627,7 @@ impl Node {
 
 /// Runs to completion even if the caller leaves, because on a single node nothing else would close
 /// a deleted hub.
-async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+pub(super) async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     match tokio::spawn(fail_fast::inherit(work)).await {
         Ok(done) => done,
         Err(failed) => match failed.try_into_panic() {

@@ -6,8 +6,10 @@ use axum::extract::State;
 use engine::catalog::health::{self, About, Health, Kind, Policy, Report, SOURCE_OWN};
 use engine::catalog::{Command, Refusal, Reply};
 use engine::id::PartitionId;
+use futures_util::future::OptionFuture;
 use http::StatusCode;
 use server::admin::convert::parse_span;
+use server::admin::diagnosis::findings;
 use server::admin::health::{HealthInputs, evaluate_health};
 use server::admin::lookup::{find_hub, find_node};
 use server::auth::{Action, Resource};
@@ -55,8 +57,9 @@ async fn show(
 ) -> Result<JsonBody<ClusterHealth>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let policy = parse_tolerances(&policy)?;
-    let (heard, reports, locks) =
-        tokio::join!(app.backend.layout_or_cached(VotersOf::All), app.backend.reports(), app.backend.locks());
+    let diagnosed = OptionFuture::from(app.node().ok().map(|node| findings::health(node)));
+    let (heard, reports, locks, diagnosis) =
+        tokio::join!(app.backend.layout_or_cached(VotersOf::All), app.backend.reports(), app.backend.locks(), diagnosed);
     let (layout, heard_at) = heard?;
     let (locks, leases) = (locks?, app.backend.cached_leases()?);
     let (node, node_findings) = app.backend.findings()?;
@@ -68,6 +71,7 @@ async fn show(
         leases,
         node,
         node_findings,
+        diagnosis: diagnosis.unwrap_or_default(),
     };
     Ok(JsonBody(evaluate_health(inputs, policy, app.backend.wall())))
 }

@@ -1,6 +1,7 @@
 //! Handlers for nodes, partitions, placement and health.
 
 pub(super) mod constraints;
+pub(super) mod diagnosis;
 pub(super) mod health;
 
 mod convert;

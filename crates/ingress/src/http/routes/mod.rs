@@ -23,6 +23,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         access::routes(),
         backup::routes(),
         cluster::constraints::routes(),
+        cluster::diagnosis::routes(),
         cluster::health::routes(),
         cluster::resolve::routes(),
         cluster::replicas::routes(),

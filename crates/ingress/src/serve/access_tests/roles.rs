@@ -15,6 +15,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("GET", "/metrics", READERS),
     ("GET", "/api/v1/status", READERS),
     ("GET", "/api/v1/health", READERS),
+    ("GET", "/api/v1/recovery", READERS),
     ("GET", "/api/v1/hubs", READERS),
     ("GET", "/api/v1/cluster/plan", READERS),
     ("GET", "/api/v1/nodes", READERS),

@@ -5,7 +5,7 @@
 //! - `registry`: the open replicas; [`snapshots`]: snapshot transfer; `disk_space`: snapshots that do not fit
 //! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
 //! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
-//! - [`outages`]: declares quorum loss
+//! - [`outages`]: declares quorum loss; [`restart`]: reopens one replica
 //! - [`node_lease`]: whether this node may serve; `lineages`: which lineages have ended
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
@@ -26,6 +26,7 @@ pub mod reconciler;
 mod registry;
 pub mod repair;
 mod replicas;
+pub mod restart;
 mod rollback;
 pub mod scrubber;
 mod shutdown;

@@ -66,6 +66,8 @@ pub(crate) enum Broken {
     Over,
     /// A rolled-back catalog has given its hub's id to another hub.
     Contested,
+    /// An operator is restarting it.
+    Restarting,
 }
 
 /// The failure detector's state.
@@ -141,7 +143,7 @@ impl PeerHandler {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         let unopened = broken.values().filter_map(|why| match why {
             Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
-            Broken::Over | Broken::Contested => None,
+            Broken::Over | Broken::Contested | Broken::Restarting => None,
         });
         unopened.collect()
     }
@@ -149,6 +151,11 @@ impl PeerHandler {
     /// Allows the partition to have a local replica again.
     pub(crate) fn mended(&self, place: (HubId, PartitionId)) {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).remove(&place);
+    }
+
+    /// See [`Broken::Restarting`].
+    pub(crate) fn is_restarting(&self, place: (HubId, PartitionId)) -> bool {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).get(&place) == Some(&Broken::Restarting)
     }
 
     /// Whether the local replica must stay closed.

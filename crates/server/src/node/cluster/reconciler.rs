@@ -34,7 +34,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
     // Diagnosis must not wait for that disk either.
     let watching = Arc::clone(&node);
     renewal.spawn(async move {
-        tokio::join!(biased; watching.serve_evidence(), watching.watch_outages());
+        tokio::join!(biased; watching.serve_evidence(), watching.serve_restarts(), watching.watch_outages());
     });
     let rounds = async {
         let mut driver = Driver::new(&node, about);

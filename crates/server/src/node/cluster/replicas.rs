@@ -37,6 +37,10 @@ impl Node {
             (_, None) => (Machine::Catalog, None, Mode::Conservative),
         };
         let _opening = self.hearing.leasing.lock_opening();
+        // A restart may have opened it since the caller checked. Its log is handed out only once.
+        if self.seats.get(id, partition).is_some() {
+            return;
+        }
         let address =
             match tokio::task::block_in_place(|| self.open_partition(id, machine, spec, (links, mode))) {
                 Ok(address) => address,
@@ -80,6 +84,7 @@ impl Node {
     }
 
     pub(super) async fn remove_replica(&self, key: GroupKey) {
+        let _not_restarting = self.changing_hubs.lock().await;
         let Some((replica, _)) = self.seats.find(key) else { return };
         let (group, halted) = (place_of(key), &self.metrics.partitions.halted);
         tracing::info!(hub = group.0.0, partition = group.1.0, replica = key.replica, "removing a replica");

@@ -195,6 +195,11 @@ impl ReplicaHandle {
         !self.has_halted() && !self.is_forked() && !self.brought.swap(true, Ordering::AcqRel)
     }
 
+    /// Rejects all further snapshots. Returns `false` if one is being staged.
+    pub(crate) fn block_snapshots(&self) -> bool {
+        !self.brought.swap(true, Ordering::AcqRel)
+    }
+
     /// Sets the fork flag, which prevents snapshot transfers that would only be discarded.
     pub fn set_forked(&self, is_forked: bool) {
         self.forked.store(is_forked, Ordering::Release);

@@ -1,0 +1,96 @@
+//! Diagnoses partitions from the reports of their replicas, without needing a quorum.
+//!
+//! `partitions` describes them, `advice` derives the next steps, and [`findings`] feeds status and health.
+
+mod advice;
+pub mod findings;
+mod partitions;
+
+use std::time::Duration;
+
+use api::{OpenRecovery, PartitionDiagnosis, RecoveryState, RecoveryStatus, SCHEMA};
+use engine::catalog::PlacementView;
+use engine::id::{NodeId, PartitionId};
+use engine::serving::Group;
+
+use self::partitions::Survey;
+use super::AdminError;
+use super::lookup::find_hub;
+use crate::node::Node;
+use crate::node::cluster::outages::active_placements;
+use crate::node::layout::Layout;
+use crate::observe::rfc3339;
+use crate::partition::messages::Unavailable;
+use crate::peers::fail_fast;
+
+/// The timeout for the catalog, and then for the replicas. Both together stay below two seconds.
+const WAIT: Duration = Duration::from_millis(800);
+
+async fn from_catalog<T>(read: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
+    tokio::time::timeout(WAIT, fail_fast::around(Duration::ZERO, read)).await.ok()?.ok()
+}
+
+fn group_of(placement: &PlacementView) -> Group {
+    (placement.hub, placement.partition)
+}
+
+fn node_name(layout: &Layout, id: NodeId) -> String {
+    layout.node(id).map_or_else(|| id.to_string(), |node| node.name.clone())
+}
+
+/// Finds a partition by hub name and number.
+pub fn find_partition<'a>(layout: &'a Layout, hub: &str, number: u32) -> Result<&'a PlacementView, AdminError> {
+    let found = layout.placement(find_hub(layout, hub)?.id, PartitionId(number));
+    found.ok_or_else(|| AdminError::PartitionNotFound(format!("{hub:?} has no partition {number}")))
+}
+
+/// Describes every replica of one partition.
+pub async fn dump(node: &Node, layout: &Layout, placement: &PlacementView) -> PartitionDiagnosis {
+    let collected = node.collect_evidence(&[group_of(placement)], WAIT).await;
+    Survey { layout, collected, lost: node.lost_quorums() }.describe(placement)
+}
+
+/// Describes the groups without a leader and the open recoveries, with the next steps.
+pub async fn status(node: &Node) -> RecoveryStatus {
+    let (layout, recoveries) = tokio::join!(biased; from_catalog(Box::pin(node.layout())), open_recoveries(node));
+    let layout = &layout.unwrap_or_else(|| node.layout_last_known());
+    let leaderless = Vec::from_iter(active_placements(layout).filter(|it| !layout.leaders.contains_key(&group_of(it))));
+    let groups = Vec::from_iter(leaderless.iter().copied().map(group_of));
+    let survey = Survey { layout, collected: node.collect_evidence(&groups, WAIT).await, lost: node.lost_quorums() };
+    let partitions = Vec::from_iter(leaderless.iter().map(|placement| survey.describe(placement)));
+    let (open, me) = (recoveries.as_deref().unwrap_or_default(), node.gateway().me());
+    RecoveryStatus {
+        schema: SCHEMA,
+        node: node_name(layout, me),
+        as_of: rfc3339::since_1970(node.clock().wall()),
+        state: if layout.placements.is_empty() { RecoveryState::Unknown } else { state(&partitions, open) },
+        nodes_down: layout.absent.nodes.keys().map(|id| node_name(layout, *id)).collect(),
+        next: advice::next_steps(&survey, &leaderless, open, &node.config().node.data_dir),
+        partitions,
+        recoveries,
+    }
+}
+
+fn is_under_recovery(open: &[OpenRecovery], hub: Option<&str>, partition: u32) -> bool {
+    open.iter().any(|job| Some(job.hub.as_str()) == hub && !job.decision_pending && job.partitions.contains(&partition))
+}
+
+fn state(leaderless: &[PartitionDiagnosis], open: &[OpenRecovery]) -> RecoveryState {
+    let mut lost = leaderless.iter().filter(|it| it.quorum_lost_since.is_some());
+    if lost.any(|it| !is_under_recovery(open, it.hub.as_deref(), it.partition)) {
+        RecoveryState::QuorumLost
+    } else if open.iter().any(|job| job.decision_pending) {
+        RecoveryState::DecisionPending
+    } else if !open.is_empty() {
+        RecoveryState::Recovering
+    } else if leaderless.is_empty() {
+        RecoveryState::Ok
+    } else {
+        RecoveryState::NoLeader
+    }
+}
+
+/// `None` if the catalog is unavailable.
+async fn open_recoveries(node: &Node) -> Option<Vec<OpenRecovery>> {
+    from_catalog(node.charter()).await.map(|_| Vec::new())
+}

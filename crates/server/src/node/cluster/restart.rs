@@ -1,0 +1,164 @@
+//! Restarts one replica: closes it, reads its log back from the WAL, and opens it as a starting node would.
+//!
+//! Nothing is deleted, so a crash at any point equals a restart of the node. Corrupt and forked replicas are refused,
+//! because reopening would clear the flags that keep them from serving.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use control::replicas::{ReplicaSpec, place_of, replica_to_open};
+use engine::catalog::HubView;
+use engine::id::NodeId;
+use engine::serving::Group;
+use prost::Message;
+use storage::{GroupKey, Tables};
+use tokio::time::timeout;
+
+use super::Broken;
+use crate::node::Node;
+use crate::node::evidence::{GroupId, NODE_CALLS_SINCE};
+use crate::node::hubs::to_its_end;
+use crate::partition::address::Address;
+use crate::partition::messages::Event;
+use crate::partition::replica::ReplicaHandle;
+
+const SERVICE: u32 = 111;
+/// How long the caller waits. The restart continues regardless.
+const WAIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(10);
+
+/// Why a restart did not complete.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RestartError {
+    /// The reason, with its remedy.
+    #[error("cannot restart the replica: {0}")]
+    Refused(String),
+    /// The node did not reply in time.
+    #[error("the restart is not confirmed yet; it waits for any snapshot or backup that is reading the replica")]
+    Unconfirmed,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Request {
+    #[prost(message, required, tag = "1")]
+    group: GroupId,
+    #[prost(bool, tag = "2")]
+    dry_run: bool,
+}
+
+impl Node {
+    /// Restarts the replica of a hub's partition on any reachable node.
+    pub async fn restart_replica(self: &Arc<Self>, group: Group, on: NodeId, dry_run: bool) -> Result<(), RestartError> {
+        let request = Request { group: GroupId::of(group), dry_run };
+        let refused = |why: &str| Err(RestartError::Refused(why.to_owned()));
+        let reply = if on == self.gateway().me() {
+            timeout(WAIT, self.handle_restart(request)).await.ok()
+        } else if !self.hearing.connected().contains(&on) {
+            return refused("its node is unreachable");
+        } else if self.hearing.is_older(on, NODE_CALLS_SINCE) {
+            return refused("its node runs an older version; restart the whole node");
+        } else {
+            timeout(WAIT, self.gateway().call_node(on, SERVICE, request.encode_to_vec().into())).await.ok().flatten()
+        };
+        match reply {
+            Some(error) if error.is_empty() => Ok(()),
+            Some(error) => refused(&String::from_utf8_lossy(&error)),
+            None if dry_run => refused("its node does not respond; restart the whole node"),
+            None => Err(RestartError::Unconfirmed),
+        }
+    }
+
+    /// Answers [`Self::restart_replica`] of other nodes. Never returns.
+    pub(super) async fn serve_restarts(self: &Arc<Self>) {
+        let handle = |_, body: Bytes| async move {
+            match Request::decode(body) {
+                Ok(request) => self.handle_restart(request).await,
+                Err(error) => error.to_string().into(),
+            }
+        };
+        self.gateway().serve_calls(SERVICE, handle).await;
+    }
+
+    /// The reply is the error text, and empty on success.
+    async fn handle_restart(self: &Arc<Self>, request: Request) -> Bytes {
+        let node = Arc::clone(self);
+        to_its_end(async move { node.restart(request).await }).await.err().unwrap_or_default().into()
+    }
+
+    async fn restart(&self, Request { group, dry_run }: Request) -> Result<(), String> {
+        let group = group.key();
+        let layout = if self.is_one_of_several() {
+            self.last_accepted_layout()
+        } else {
+            Arc::new(self.layout().await.map_err(|why| why.to_string())?)
+        };
+        let changing = self.changing_hubs.lock().await;
+        let (replica, address) = self.restartable(group)?;
+        let spec = replica_to_open(&layout, group, self.gateway().me(), &[replica.key.replica]);
+        let hub = layout.hubs.iter().find(|hub| hub.id == group.0);
+        let (spec, hub) = spec.zip(hub).ok_or("its node does not know the partition yet; try again")?;
+        if dry_run {
+            return Ok(());
+        }
+        if !replica.block_snapshots() {
+            return Err("it is receiving a snapshot; try again afterwards".to_owned());
+        }
+        tracing::info!(hub = hub.name, partition = group.1.0, "restarting a replica");
+        // Ends its leadership in order, which recalls its work items and wakes its waiters.
+        address.send(Event::Stalled(true));
+        let tables = address.inspect(|partition| partition.tables()).await;
+        self.close_replica(group, Broken::Restarting).await;
+        self.metrics.partitions.halted.dec_by(replica.has_halted().into());
+        drop(changing);
+        close(tables.map_err(|_| "it was closed meanwhile; restart the whole node")?).await;
+        // The layout may predate a membership change.
+        self.reopen(replica.key, &ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec }, hub).await
+    }
+
+    fn restartable(&self, (hub, partition): Group) -> Result<(Arc<ReplicaHandle>, Address), &'static str> {
+        if self.hearing.is_restarting((hub, partition)) {
+            return Err("it is already restarting");
+        }
+        let open = self.seats.get(hub, partition).filter(|_| !self.hearing.is_broken(hub, partition));
+        let (replica, address) = open.ok_or("the node has no open replica of the partition")?;
+        let log = &self.metrics.log;
+        if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {
+            Err("its node's disk has failed, has stalled or is full; `outlast status` there has the remedy")
+        } else if replica.is_damaged() || replica.has_rot() || replica.is_forked() {
+            Err("its data is corrupt or has diverged, which a restart does not repair; see `outlast health show`")
+        } else if replica.has_halted() && !self.is_one_of_several() {
+            Err("a halted partition of a single node resumes only when the node restarts")
+        } else {
+            Ok((replica, address))
+        }
+    }
+
+    async fn reopen(&self, key: GroupKey, spec: &ReplicaSpec, hub: &HubView) -> Result<(), String> {
+        let (group, read) = (place_of(key), self.log.read(key).await);
+        let _changing = self.changing_hubs.lock().await;
+        // Opening without the log would forget votes and acknowledged entries.
+        let log = read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
+        let log = log.map_err(|why| {
+            self.hearing.broke(group, Broken::Failed(key));
+            self.metrics.partitions.halted.inc();
+            format!("it stays closed because its log cannot be read ({why}); restart the whole node")
+        })?;
+        self.recovered.lock().unwrap_or_else(PoisonError::into_inner).insert(key, log);
+        if self.hearing.is_restarting(group) {
+            self.hearing.mended(group);
+            self.open_replica(group, spec, Some(hub));
+        }
+        // The replica needs to learn its members and its hub's owner again.
+        self.hearing.catalog_moved();
+        self.seats.find(key).map(drop).ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
+    }
+}
+
+/// Closes a table file once its last checkpoint and all its readers have finished.
+async fn close(mut tables: Arc<Tables>) {
+    while let Err(shared) = tokio::task::block_in_place(|| Arc::try_unwrap(tables).map(drop)) {
+        tables = shared;
+        tokio::time::sleep(POLL).await;
+    }
+}
