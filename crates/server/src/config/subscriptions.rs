@@ -10,6 +10,7 @@ use http::Uri;
 use super::load::Origin;
 use super::problem::Problem;
 use crate::observe::codes;
+use crate::webhook::cluster::ClusterEvent;
 use crate::webhook::envelope::{self, Format};
 use crate::webhook::signature::Secret;
 
@@ -29,10 +30,19 @@ pub struct Subscription {
     pub secret: Secret,
     /// Event types to deliver. Empty means all.
     pub wanted: Vec<Lifecycle>,
+    /// Node and quorum events to deliver. They must be requested by name.
+    pub cluster: Vec<ClusterEvent>,
     /// Envelope format.
     pub format: Format,
     /// Maximum events per request.
     pub batch: usize,
+}
+
+impl Subscription {
+    /// False if it asks only for node and quorum events, which need no feed.
+    pub(super) fn reads_feed(&self) -> bool {
+        self.cluster.is_empty() || !self.wanted.is_empty()
+    }
 }
 
 /// Unparsed values by field name.
@@ -112,6 +122,7 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         url: url.ok()?,
         secret: secret.ok()?,
         wanted: wanted.ok()?,
+        cluster: types.unwrap_or_default().split(',').map(str::trim).filter_map(ClusterEvent::parse).collect(),
         format: format.ok()?,
         batch: batch.ok()?,
     })
@@ -147,12 +158,13 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
 }
 
 fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
-    let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
+    let words = text.split(',').map(str::trim).filter(|word| !word.is_empty() && ClusterEvent::parse(word).is_none());
     let found: Option<Vec<Lifecycle>> = words.map(envelope::parse).collect();
     found.ok_or(
         "allowed: started, suspended, resumed, stuck, completed, failed, terminated, purged, rewound, restored; of the hub's \
          lease: handover_started, handover_completed, handover_aborted, failover, released, lost, acquired, unowned, \
-         refused_worker; of its backup: backup_lagging, backup_gap, backup_verification_failed, backup_recovered",
+         refused_worker; of its backup: backup_lagging, backup_gap, backup_verification_failed, backup_recovered; \
+         of the cluster: node_down, node_up, quorum_lost, quorum_restored",
     )
 }
 

@@ -196,6 +196,8 @@ pub struct Events {
     pub retry_for: Duration,
     /// `[events.NAME]`
     pub subscriptions: Vec<Subscription>,
+    /// The `[events.NAME]` tables that ask for node or quorum events.
+    pub cluster_subscriptions: Vec<Subscription>,
 }
 
 impl Events {
@@ -307,6 +309,7 @@ impl Config {
                 timeout: read.time("events.timeout"),
                 retry_for: read.time("events.retry_for"),
                 subscriptions: Vec::new(),
+                cluster_subscriptions: Vec::new(),
             },
             work: Work {
                 activity_timeout: read.time("work.activity_timeout"),

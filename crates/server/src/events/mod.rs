@@ -5,10 +5,11 @@
 //! restart or leader change it resumes there, so the last few events may repeat with the same id.
 //!
 //! `delivery` runs the senders, [`lease`] adds app lease events to the feed, and `webhook` builds the
-//! requests.
+//! requests. `outages` posts node and quorum events, which bypass the feeds.
 
 mod delivery;
 pub mod lease;
+mod outages;
 pub mod sender;
 
 pub use delivery::run;

@@ -2,6 +2,7 @@
 //!
 //! Used for lifecycle events (`events`) and for the readiness probe before a failback.
 
+pub mod cluster;
 pub mod envelope;
 pub mod post;
 pub mod signature;
