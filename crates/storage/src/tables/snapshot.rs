@@ -34,11 +34,12 @@ const SHARED_BYTES: usize = 32 << 10;
 
 /// A point-in-time reader of a table file.
 pub struct Rows {
-    tables: Arc<Tables>,
     /// The unread rows; `None` for a position-only snapshot.
     rest: Option<OwnedRange<&'static [u8], &'static [u8]>>,
     /// Declared after `rest`, so that the file is not closed before the read transaction ends.
     open: Arc<Database>,
+    /// Declared after `open`, so that the last owner of the tables is the one that closes the file.
+    tables: Arc<Tables>,
     facts: TableMeta,
     /// Totals of the rows read so far.
     read: TableMeta,
