@@ -52,6 +52,12 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of task hub {{ $labels.hub }} have no Raft leader"
           next: "outlast partition list {{ $labels.hub }}; outlast explain OL-5032"
+      - alert: OutlastQuorumLost
+        expr: min(outlast_partitions_quorum_lost + outlast_catalog_quorum_lost) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} Raft groups have lost their quorum and accept no writes"
+          next: "outlast recovery status; outlast explain OL-7040"
       - alert: OutlastWitnessFull
         expr: outlast_partitions_witness_full > 0
         for: 1m

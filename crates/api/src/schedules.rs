@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::{AsOf, Reason};
 use crate::client::operations;
 use crate::json::{present, wire_names};
+use crate::{AsOf, Reason};
 
 operations! {
     /// Lists schedules.

@@ -23,11 +23,11 @@ use server::node::credentials::{TOKEN_PREFIX, token_hash};
 use server::observe::{codes, rfc3339};
 
 use super::App;
-use super::stale_reads::{AgeMax, ReadMode};
 use super::extract::{Json, NamePath, NumberPath, Params, page_size};
 use super::permits::{Need, permit};
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
+use super::stale_reads::{AgeMax, ReadMode};
 
 /// Actor names that the audit log reserves for loopback callers, nodes, the cluster and the join token.
 const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
@@ -211,9 +211,9 @@ async fn audit(
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
     let read = Box::pin(async {
-    let page = app.node()?.deeds(after, limit).await?;
-    // Names are optional, so a failed layout read must not hide the log.
-    Ok((page, app.backend.layout().await.unwrap_or_default()))
+        let page = app.node()?.deeds(after, limit).await?;
+        // Names are optional, so a failed layout read must not hide the log.
+        Ok((page, app.backend.layout().await.unwrap_or_default()))
     });
     let ((page, layout), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
     let events = page.deeds.iter().map(|view| audit::to_event(view, &layout)).collect();

@@ -124,7 +124,10 @@ impl App {
     async fn note_or_log(&self, deed: &str, hub: &str, what: &str) -> Result<(), Problem> {
         const AUDIT_WAIT: Duration = Duration::from_secs(1);
         let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
-        if !matches!(tokio::time::timeout(AUDIT_WAIT, self.note(deed, hub, what.to_owned())).await, Ok(Ok(()))) {
+        if !matches!(
+            tokio::time::timeout(AUDIT_WAIT, self.note(deed, hub, what.to_owned())).await,
+            Ok(Ok(()))
+        ) {
             tracing::warn!(code, by, deed, hub, what, "could not confirm this event in the audit log");
         }
         Ok(())

@@ -344,14 +344,14 @@ impl Backend for NodeApi {
         Box::pin(async move {
             let node = self.node()?;
             let read = fail_fast::around(Duration::ZERO, node.layout());
-if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, read).await {
+            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, read).await {
                 return Ok((node.with_voters(layout, &voters, SOON).await, None));
             }
             // A single node has no cache, and its catalog can only be slow.
-if !node.is_one_of_several() {
-return Ok((node.layout_with_voters(&voters, SOON).await?, None));
-}
-let mut layout = node.layout_last_known();
+            if !node.is_one_of_several() {
+                return Ok((node.layout_with_voters(&voters, SOON).await?, None));
+            }
+            let mut layout = node.layout_last_known();
             if layout.nodes.is_empty() {
                 return Err(unavailable(Unavailable::NotLeading));
             }

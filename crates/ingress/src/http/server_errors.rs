@@ -23,7 +23,9 @@ pub(super) fn unavailable(error: Unavailable) -> Problem {
         Unavailable::Unknown => &codes::OUTCOME_UNKNOWN,
     };
     // The code stays the same, because callers retry on it.
-    if let (Unavailable::NotLeading | Unavailable::NotServing, Some((hub, partition))) = (&error, fail_fast::cause()) {
+    if let (Unavailable::NotLeading | Unavailable::NotServing, Some((hub, partition))) =
+        (&error, fail_fast::cause())
+    {
         let group = if hub == CATALOG { "the catalog".to_owned() } else { format!("partition {partition}") };
         let detail = format!("{group} has lost its quorum ({}); nothing was changed", codes::QUORUM_LOST);
         return Problem::new(code, detail).with_next(codes::QUORUM_LOST.next);

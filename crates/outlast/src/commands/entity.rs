@@ -81,8 +81,8 @@ pub(crate) struct List {
     /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
-        #[command(flatten)]
-        local: Local,
+    #[command(flatten)]
+    local: Local,
 }
 
 /// Arguments of `outlast entity signal`.
@@ -150,8 +150,8 @@ impl Entity {
             Self::Restore(restore) => restore.run(global).await,
             Self::Show { id, local } => {
                 let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
-hint_age(entity.as_of.as_ref(), global);
-output::show(&entity, FIELDS, global)
+                hint_age(entity.as_of.as_ref(), global);
+                output::show(&entity, FIELDS, global)
             }
             Self::Signal(Signal { id, operation, data, at, queue }) => {
                 let data = data.as_deref().map(value).transpose()?;
@@ -178,7 +178,8 @@ output::show(&entity, FIELDS, global)
 
 impl List {
     async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all, local } = self;
+        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all, local } =
+            self;
         let prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(prefix);
         let filter = api::EntityQuery {
             prefix,
@@ -190,7 +191,8 @@ impl List {
             ..Default::default()
         };
         let request = |api::PageQuery { limit, cursor }| {
-            local.apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
+            local
+                .apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
         };
         let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
         output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)

@@ -180,8 +180,8 @@ impl Partition {
             }
         };
         let partition = client.dry_if(dry_run).send(request).await?;
-output::show(&partition, COLUMNS, global)?;
-hint_cached(partition.cached_at.as_deref(), global);
+        output::show(&partition, COLUMNS, global)?;
+        hint_cached(partition.cached_at.as_deref(), global);
         hint_dry_run(dry_run, global);
         Ok(Exit::Done)
     }

@@ -229,7 +229,7 @@ impl Schedule {
             Self::List { cursor, limit, local } => {
                 let page = api::ScheduleQuery { cursor, limit: Some(limit) };
                 let list = client.send(local.apply(api::list_schedules(hub, &page))).await?;
-hint_age(list.as_of.as_ref(), global);
+                hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
                 super::pages::hint_cursor(list.next.as_deref(), global);
                 return Ok(Exit::Done);
@@ -247,8 +247,8 @@ hint_age(list.as_of.as_ref(), global);
             }
         };
         let schedule = client.send(request).await?;
-hint_age(schedule.as_of.as_ref(), global);
-output::show(&schedule, COLUMNS, global)
+        hint_age(schedule.as_of.as_ref(), global);
+        output::show(&schedule, COLUMNS, global)
     }
 }
 

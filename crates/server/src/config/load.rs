@@ -149,8 +149,10 @@ impl Loader {
             .collect();
         let mut config = Config::from_values(&values);
         let all = subscriptions::build(subscriptions, &mut self.problems);
-config.events.cluster_subscriptions = all.iter().filter(|it| !it.cluster.is_empty()).cloned().collect();
-config.events.subscriptions = all.into_iter().filter(subscriptions::Subscription::reads_feed).collect();
+        config.events.cluster_subscriptions =
+            all.iter().filter(|it| !it.cluster.is_empty()).cloned().collect();
+        config.events.subscriptions =
+            all.into_iter().filter(subscriptions::Subscription::reads_feed).collect();
         config.hubs.retention = Retention::build(&values["hubs.retention"], &mut self.problems);
         self.problems.extend(config.check(|key| values[key].1.clone()));
         if self.problems.is_empty() { Ok(Loaded { config, shown }) } else { Err(Problems(self.problems)) }

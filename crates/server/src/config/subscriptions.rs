@@ -122,7 +122,12 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         url: url.ok()?,
         secret: secret.ok()?,
         wanted: wanted.ok()?,
-        cluster: types.unwrap_or_default().split(',').map(str::trim).filter_map(ClusterEvent::parse).collect(),
+        cluster: types
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter_map(ClusterEvent::parse)
+            .collect(),
         format: format.ok()?,
         batch: batch.ok()?,
     })
@@ -158,7 +163,8 @@ pub fn parse_url(text: &str) -> Result<Uri, &'static str> {
 }
 
 fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
-    let words = text.split(',').map(str::trim).filter(|word| !word.is_empty() && ClusterEvent::parse(word).is_none());
+    let words =
+        text.split(',').map(str::trim).filter(|word| !word.is_empty() && ClusterEvent::parse(word).is_none());
     let found: Option<Vec<Lifecycle>> = words.map(envelope::parse).collect();
     found.ok_or(
         "allowed: started, suspended, resumed, stuck, completed, failed, terminated, purged, rewound, restored; of the hub's \

@@ -41,11 +41,19 @@ struct Shared {
 /// Delivers until `stop`.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let settings = &node.config().events;
-    let by_https = settings.subscriptions.iter().chain(&settings.cluster_subscriptions).any(|known| known.url.scheme_str() == Some("https"));
+    let by_https = settings
+        .subscriptions
+        .iter()
+        .chain(&settings.cluster_subscriptions)
+        .any(|known| known.url.scheme_str() == Some("https"));
     let connections = post::connect(by_https, settings.posts_max);
     let mut announcers = JoinSet::new();
     for subscription in &settings.cluster_subscriptions {
-        announcers.spawn(super::outages::announce(Arc::clone(&node), subscription.clone(), connections.clone()));
+        announcers.spawn(super::outages::announce(
+            Arc::clone(&node),
+            subscription.clone(),
+            connections.clone(),
+        ));
     }
     let shared = Arc::new(Shared { connections, node: Arc::clone(&node) });
     for_each_open_hub(&node, stop, |hub| serve_hub(Arc::clone(&shared), hub)).await;
@@ -155,18 +163,23 @@ impl Serving {
 }
 
 /// Builds a signed request from a content type and a body.
-pub(super) fn signed(node: &Node, subscription: &Subscription, id: String, (kind, body): (&str, String)) -> Post {
-        let seconds = i64::try_from(node.clock().wall().as_secs()).unwrap_or(i64::MAX);
-        let mut headers = vec![
-            ("content-type", kind.to_owned()),
-            ("webhook-signature", subscription.secret.sign(&id, seconds, &body)),
-            ("webhook-timestamp", seconds.to_string()),
-            ("webhook-id", id),
-        ];
-        if subscription.format == envelope::Format::EventGrid {
-            headers.push(("aeg-event-type", "Notification".to_owned()));
-        }
-Post { url: subscription.url.clone(), headers, body, permit: None }
+pub(super) fn signed(
+    node: &Node,
+    subscription: &Subscription,
+    id: String,
+    (kind, body): (&str, String),
+) -> Post {
+    let seconds = i64::try_from(node.clock().wall().as_secs()).unwrap_or(i64::MAX);
+    let mut headers = vec![
+        ("content-type", kind.to_owned()),
+        ("webhook-signature", subscription.secret.sign(&id, seconds, &body)),
+        ("webhook-timestamp", seconds.to_string()),
+        ("webhook-id", id),
+    ];
+    if subscription.format == envelope::Format::EventGrid {
+        headers.push(("aeg-event-type", "Notification".to_owned()));
+    }
+    Post { url: subscription.url.clone(), headers, body, permit: None }
 }
 
 /// A running webhook sender.

@@ -47,7 +47,10 @@ pub(super) async fn announce(node: Arc<Node>, subscription: Subscription, connec
 }
 
 /// Moves `announced` one event closer to the current outages.
-fn next_change(outages: &Outages, announced: &mut BTreeMap<Subject, Outage>) -> Option<(ClusterEvent, Subject, Outage)> {
+fn next_change(
+    outages: &Outages,
+    announced: &mut BTreeMap<Subject, Outage>,
+) -> Option<(ClusterEvent, Subject, Outage)> {
     let nodes = outages.nodes.iter().map(|(node, since)| (Subject::Node(*node), (Vec::new(), *since)));
     let hubs = by_hub(&outages.quorums).into_iter().map(|(hub, outage)| (Subject::Quorum(hub), outage));
     let current: BTreeMap<_, _> = nodes.chain(hubs).collect();
@@ -67,7 +70,12 @@ fn next_change(outages: &Outages, announced: &mut BTreeMap<Subject, Outage>) -> 
 }
 
 /// `None` if the outage ended because its node was removed or its hub deleted.
-fn notification(node: &Node, event: ClusterEvent, subject: Subject, (partitions, since): &Outage) -> Option<Notification> {
+fn notification(
+    node: &Node,
+    event: ClusterEvent,
+    subject: Subject,
+    (partitions, since): &Outage,
+) -> Option<Notification> {
     let layout = node.layout_last_known();
     let (subject, mut data) = match subject {
         Subject::Node(id) => {
@@ -91,14 +99,22 @@ async fn deliver(node: &Node, subscription: &Subscription, connections: &Connect
     let (settings, clock) = (&node.config().events, &node.platform().clock);
     let deadline = clock.monotonic() + settings.retry_for;
     for attempt in 1..u32::MAX {
-        let request = signed(node, subscription, event.id.clone(), event.body(subscription.format, subscription.batch));
+        let request =
+            signed(node, subscription, event.id.clone(), event.body(subscription.format, subscription.batch));
         let (why, will_retry) = match post::send(connections, request, settings.timeout).await {
             Outcome::Taken => return,
             Outcome::Refused(why) => (why, false),
             Outcome::Failed(why) => (why, clock.monotonic() < deadline),
         };
         let (code, subscription) = (codes::CLUSTER_EVENT_UNDELIVERED.id, &subscription.name);
-        tracing::warn!(code, subscription, subject = event.subject, why, will_retry, "failed to post an event");
+        tracing::warn!(
+            code,
+            subscription,
+            subject = event.subject,
+            why,
+            will_retry,
+            "failed to post an event"
+        );
         if !will_retry {
             return;
         }
@@ -116,7 +132,8 @@ mod tests {
     fn an_outage_is_announced_when_it_begins_or_grows_and_ended_by_its_announcer() {
         let mut announced = BTreeMap::new();
         let mut events = |partitions: &[u32], is_announcer| {
-            let quorums = partitions.iter().map(|it| ((HubId(1), PartitionId(*it)), Timestamp::ZERO)).collect();
+            let quorums =
+                partitions.iter().map(|it| ((HubId(1), PartitionId(*it)), Timestamp::ZERO)).collect();
             let outages = Outages { quorums, is_announcer, ..Outages::default() };
             Vec::from_iter(std::iter::from_fn(|| next_change(&outages, &mut announced)).map(|it| it.0))
         };

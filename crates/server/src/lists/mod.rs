@@ -114,10 +114,11 @@ pub async fn schedules(
     from: Place<String>,
     size: usize,
 ) -> Result<Page<ScheduleView>, Unavailable> {
-    let read = Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
-        let limit = limit.min(SCHEDULES_AT_ONCE);
-        Ok(Part::up_to(limit, hub.schedules(partition, after, limit).await?))
-    });
+    let read =
+        Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
+            let limit = limit.min(SCHEDULES_AT_ONCE);
+            Ok(Part::up_to(limit, hub.schedules(partition, after, limit).await?))
+        });
     hub.bulk().run(read).await?
 }
 

@@ -19,7 +19,7 @@ pub(super) fn node(view: &NodeView, layout: &Layout, loads: &Loads) -> ClusterNo
     let wall = |at: Duration| rfc3339::since_1970((*heard_at + at).saturating_sub(absent.at));
     let said = |text: &String| (!text.is_empty()).then(|| text.clone());
     ClusterNode {
-cached_at: None,
+        cached_at: None,
         id: view.id.0,
         name: view.name.clone(),
         state: match view.state {
@@ -53,7 +53,7 @@ pub(super) fn partition(view: &PlacementView, layout: &Layout) -> Partition {
         lag: layout.lag((view.hub, view.partition), replica.replica),
     });
     Partition {
-cached_at: None,
+        cached_at: None,
         partition: view.partition.0,
         version: view.version,
         first: view.first.clone(),

@@ -58,8 +58,12 @@ async fn show(
     app.allow(Action::Read, Resource::Node)?;
     let policy = parse_tolerances(&policy)?;
     let diagnosed = OptionFuture::from(app.node().ok().map(|node| findings::health(node)));
-    let (heard, reports, locks, diagnosis) =
-        tokio::join!(app.backend.layout_or_cached(VotersOf::All), app.backend.reports(), app.backend.locks(), diagnosed);
+    let (heard, reports, locks, diagnosis) = tokio::join!(
+        app.backend.layout_or_cached(VotersOf::All),
+        app.backend.reports(),
+        app.backend.locks(),
+        diagnosed
+    );
     let (layout, heard_at) = heard?;
     let (locks, leases) = (locks?, app.backend.cached_leases()?);
     let (node, node_findings) = app.backend.findings()?;

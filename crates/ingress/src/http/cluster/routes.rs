@@ -221,7 +221,7 @@ pub(super) async fn partition(
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
-let cached_at = cached_at.map(rfc3339::since_1970);
+    let cached_at = cached_at.map(rfc3339::since_1970);
     let found = of_hub(&layout, &hub)?.into_iter().find(|partition| partition.partition == number);
     found.map(|found| JsonBody(Partition { cached_at, ..found })).ok_or_else(|| {
         Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"))

@@ -25,8 +25,8 @@ use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
 use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::routes::actions::{Idempotency, refused};
+use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::{App, cursor};
 
 /// `{hub}` and `{id}` of a path, the id an entity's.
@@ -93,7 +93,8 @@ async fn list(
     let limit = page_size(listing.limit)?;
     let name = format!("entities of {hub}: {filter:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (page, as_of) = read_mode.read(&*app.backend, app.backend.entities(hub, filter, after, limit)).await?;
+    let (page, as_of) =
+        read_mode.read(&*app.backend, app.backend.entities(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next, as_of }))
 }
@@ -105,7 +106,11 @@ async fn list(
     params(("hub" = String, Path), ("id" = String, Path), AgeMax),
     responses((status = 200, body = Entity))
 )]
-async fn show(State(app): State<App>, path: EntityPath, read_mode: ReadMode) -> Result<JsonBody<Entity>, Problem> {
+async fn show(
+    State(app): State<App>,
+    path: EntityPath,
+    read_mode: ReadMode,
+) -> Result<JsonBody<Entity>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
     let (found, as_of) = read_mode.read(&*app.backend, app.backend.entity(path.hub, path.id.clone())).await?;
     found.map(|entity| JsonBody(Entity { as_of, ..entity })).ok_or_else(|| not_found(&path.id))

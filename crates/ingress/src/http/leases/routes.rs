@@ -43,9 +43,14 @@ pub(in crate::http) fn routes() -> Vec<Route> {
     params(("hub" = String, Path), AgeMax),
     responses((status = 200, body = HubLease))
 )]
-async fn show(State(app): State<App>, HubPath(hub): HubPath, read_mode: ReadMode) -> Result<JsonBody<HubLease>, Problem> {
+async fn show(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    read_mode: ReadMode,
+) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (status, as_of) = read_mode.read_catalog(&*app.backend, app.backend.sight_of_lease(hub.clone())).await?;
+    let (status, as_of) =
+        read_mode.read_catalog(&*app.backend, app.backend.sight_of_lease(hub.clone())).await?;
     Ok(JsonBody(HubLease { as_of, ..convert::lease(&status.lease, &hub) }))
 }
 

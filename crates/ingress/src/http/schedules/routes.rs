@@ -19,8 +19,8 @@ use crate::http::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::routes::actions::Idempotency;
+use crate::http::stale_reads::{AgeMax, ReadMode};
 use crate::http::{App, cursor};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
@@ -53,7 +53,8 @@ async fn list(
     let limit = page_size(paging.limit)?;
     let name = format!("schedules of {hub}");
     let after = paging.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let ((schedules, next), as_of) = read_mode.read(&*app.backend, app.backend.schedules(hub, after, limit)).await?;
+    let ((schedules, next), as_of) =
+        read_mode.read(&*app.backend, app.backend.schedules(hub, after, limit)).await?;
     let next = next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(ScheduleList { schema: SCHEMA, schedules, next, as_of }))
 }

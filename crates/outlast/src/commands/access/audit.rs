@@ -71,7 +71,7 @@ impl Audit {
         match self {
             Self::List { after, limit, local } => {
                 let list = client.send(local.apply(page(after, limit))).await?;
-hint_age(list.as_of.as_ref(), global);
+                hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "deeds", &list.events, COLUMNS, global)?;
                 if let Some(event) = list.events.last().filter(|event| event.number != list.last.number) {
                     global.hint(&format!("there are more; continue with --after {}", event.number));
@@ -104,7 +104,7 @@ async fn verify(
     expected.take_if(|expected| *expected == reached);
     loop {
         let list = client.send(local.apply(page(reached.number, 1_000))).await?;
-hint_age(list.as_of.as_ref().filter(|_| reached.number == 0), global);
+        hint_age(list.as_of.as_ref().filter(|_| reached.number == 0), global);
         for event in &list.events {
             reached = verify_next(&reached, event).map_err(|broken| tampered(&broken.to_string()))?;
             if expected.take_if(|it| it.number == reached.number).is_some_and(|it| it != reached) {

@@ -102,16 +102,18 @@ pub(crate) enum Lease {
 impl Lease {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let show = async |request: api::Request<api::HubLease>| {
-let lease = Client::of(global).send(request).await?;
-hint_age(lease.as_of.as_ref(), global);
-output::show(&lease, LEASE, global)
-};
+            let lease = Client::of(global).send(request).await?;
+            hint_age(lease.as_of.as_ref(), global);
+            output::show(&lease, LEASE, global)
+        };
         match self {
-            Self::Show { hub, local } => show(local.apply(api::show_lease(hub.as_ref().unwrap_or(&global.hub)))).await,
+            Self::Show { hub, local } => {
+                show(local.apply(api::show_lease(hub.as_ref().unwrap_or(&global.hub)))).await
+            }
             Self::History { hub, local } => {
                 let request = api::list_lease_changes(hub.as_ref().unwrap_or(&global.hub));
                 let list = Client::of(global).send(local.apply(request)).await?;
-hint_age(list.as_of.as_ref(), global);
+                hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "changes", &list.changes, RECEIPT, global)
             }
             Self::Handover { hub, to, app, moving } => {

@@ -146,6 +146,7 @@ impl Node {
                 (client.send(api::remove_node(&node, &api::RemoveNodeQuery { force })).await?, Some(REMOVED))
             }
         };
+        hint_cached(node.cached_at.as_deref(), global);
         if let Some(hint) = hint {
             global.hint(&format!("node {} {hint}", cell::plain(&node.name)));
         }

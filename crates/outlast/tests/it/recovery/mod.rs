@@ -1,1 +1,3 @@
 //! Quorum loss: diagnosis and recovery.
+
+mod diagnosis;

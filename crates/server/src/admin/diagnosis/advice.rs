@@ -15,7 +15,8 @@ use crate::node::cluster::outages::Quorum;
 
 const WAIT: &str = "Wait, and bring the missing nodes or the network back. If they return with their data, service \
     resumes and nothing is lost. Ask another node too: this one may be the one that is cut off.";
-const INSPECT: &str = "Find out why replicas on running nodes have stopped. Repair the cause and restart those nodes.";
+const INSPECT: &str =
+    "Find out why replicas on running nodes have stopped. Repair the cause and restart those nodes.";
 const END_RECOVERY: &str = "Enough replicas survive, but some stopped during a write. Only if the missing nodes are \
     permanently lost, stop each node that reports OL-5005 and run this on it. It explains the risk.";
 const RECOVER_ALONE: &str = "Only if the missing nodes are permanently lost: stop this node and plan a recovery. The \
@@ -24,8 +25,7 @@ const RECOVER_SEVERAL: &str = "Only if the missing nodes are permanently lost: s
     and pass the reports to `outlast cluster recover plan`.";
 const RESTORE_CLUSTER: &str = "No reachable node has the catalog's data. If no other seed node's disk survives, create \
     a new cluster and restore it from a backup.";
-const RECOVER_PARTITIONS: &str =
-    "Only if the missing replicas are permanently lost: preview a recovery, then repeat it without --dry-run.";
+const RECOVER_PARTITIONS: &str = "Only if the missing replicas are permanently lost: preview a recovery, then repeat it without --dry-run.";
 const NO_LEASE: &str = "The catalog has a leader, but most seed nodes are down, so node leases expire. Bring them back. \
     If a surviving node was being drained, resume it and join a new node.";
 
@@ -48,7 +48,8 @@ pub(super) fn next_steps(
     let (layout, mut steps) = (survey.layout, Vec::from_iter(open.iter().map(of_recovery)));
     let mut lost = leaderless.to_vec();
     lost.retain(|it| {
-        survey.quorum(it) == Quorum::Missing && !is_under_recovery(open, hub_name(layout, it.hub).as_deref(), it.partition.0)
+        survey.quorum(it) == Quorum::Missing
+            && !is_under_recovery(open, hub_name(layout, it.hub).as_deref(), it.partition.0)
     });
     let Some(first) = lost.first() else {
         let is_unexplained = steps.is_empty() && (!leaderless.is_empty() || layout.placements.is_empty());
@@ -56,7 +57,8 @@ pub(super) fn next_steps(
         return steps;
     };
     if layout.absent.nodes.is_empty() {
-        let dump = hub_name(layout, first.hub).map(|hub| format!("outlast partition dump {hub} {}", first.partition));
+        let dump = hub_name(layout, first.hub)
+            .map(|hub| format!("outlast partition dump {hub} {}", first.partition));
         steps.push(step(INSPECT, dump));
     } else {
         steps.push(step(WAIT, None));
@@ -78,7 +80,8 @@ fn without_quorum_loss(survey: &Survey<'_>) -> NextStep {
     if layout.leaders.contains_key(&catalog) && 2 * down >= seeds.len() {
         return step(NO_LEASE, "outlast node list".to_owned());
     }
-    let advice = "Wait: elections and startup take a few seconds. If this lasts, look for full or stalled disks.";
+    let advice =
+        "Wait: elections and startup take a few seconds. If this lasts, look for full or stalled disks.";
     step(advice, "outlast health show".to_owned())
 }
 
@@ -104,10 +107,15 @@ fn of_catalog(survey: &Survey<'_>, catalog: &PlacementView, data_dir: &Path) -> 
     let unreachable = layout.absent.nodes.keys().filter(|node| !layout.absent.failed.contains(node));
     let dead = Vec::from_iter(unreachable.map(|node| node_name(layout, *node)));
     if dead.is_empty() || dead.len() + 1 < layout.nodes.len() {
-        return step(RECOVER_SEVERAL, format!("outlast cluster recover inspect --data {data} --out report.json"));
+        return step(
+            RECOVER_SEVERAL,
+            format!("outlast cluster recover inspect --data {data} --out report.json"),
+        );
     }
     let dead = quoted(&dead.join(","));
-    let plan = format!("outlast cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json");
+    let plan = format!(
+        "outlast cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json"
+    );
     step(RECOVER_ALONE, plan)
 }
 
@@ -135,7 +143,9 @@ fn of_recovery(OpenRecovery { id, hub, blocked, decision_pending, .. }: &OpenRec
         );
         return step(&advice, format!("outlast recovery decide {hub} keep"));
     }
-    let state = blocked.as_ref().map_or_else(|| "continues automatically".to_owned(), |why| format!("is waiting: {why}"));
+    let state = blocked
+        .as_ref()
+        .map_or_else(|| "continues automatically".to_owned(), |why| format!("is waiting: {why}"));
     step(&format!("Recovery {id} of hub {hub} {state}."), None)
 }
 

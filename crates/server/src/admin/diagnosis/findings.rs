@@ -24,12 +24,20 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     let (layout, mut found) = (Arc::clone(&node.known().borrow()), Vec::new());
     for ((hub, partition), since) in node.lost_quorums() {
         let detail = format!("quorum lost since {}; run `outlast recovery status`", time(since));
-        found.push((Kind::Partition(hub, partition).into(), Finding::own(codes::QUORUM_LOST.id, Health::Error, detail)));
+        found.push((
+            Kind::Partition(hub, partition).into(),
+            Finding::own(codes::QUORUM_LOST.id, Health::Error, detail),
+        ));
     }
     for (((hub, partition), on), panic) in collected.panics {
         let at = Duration::from_secs(panic.at);
         if node.clock().wall().saturating_sub(at) < PANIC_WARNING {
-            let detail = format!("at {} the replica on {} {}", rfc3339::since_1970(at), node_name(&layout, on), panic.message);
+            let detail = format!(
+                "at {} the replica on {} {}",
+                rfc3339::since_1970(at),
+                node_name(&layout, on),
+                panic.message
+            );
             let finding = Finding::own(codes::REPLICA_PANICKED.id, Health::Warning, detail);
             found.push((Kind::Partition(hub, partition).into(), finding));
         }
@@ -46,11 +54,18 @@ pub fn declare_quorum_loss(node: &Node, status: &mut NodeStatus) {
     let (layout, has_catalog) = (node.layout_heard_last(), !lost.contains_key(&CATALOG));
     let mut moot = vec![codes::NODE_SILENT.id, codes::PARTITION_LEADERLESS.id];
     if !has_catalog {
-        moot.extend([codes::NOT_SERVING.id, codes::CATALOG_SILENT.id, codes::ONE_DOMAIN.id, codes::LOCK_BROKEN.id]);
+        moot.extend([
+            codes::NOT_SERVING.id,
+            codes::CATALOG_SILENT.id,
+            codes::ONE_DOMAIN.id,
+            codes::LOCK_BROKEN.id,
+        ]);
         moot.push(codes::REPLICA_IN_DOUBT.id);
         status.notices.clear();
     }
-    for Warning { code, detail, next } in status.warnings.iter_mut().filter(|it| moot.contains(&it.code.as_str())) {
+    for Warning { code, detail, next } in
+        status.warnings.iter_mut().filter(|it| moot.contains(&it.code.as_str()))
+    {
         "Resolve the quorum loss first: `outlast recovery status`.".clone_into(next);
         if code == codes::NODE_SILENT.id && !detail.contains("not replaced") {
             detail.push_str(", but only once they and the catalog have a quorum");
@@ -58,7 +73,8 @@ pub fn declare_quorum_loss(node: &Node, status: &mut NodeStatus) {
     }
     let declared = lost.into_iter().map(|(hub, (partitions, since))| {
         let numbers = Vec::from_iter(partitions.iter().map(u32::to_string)).join(", ");
-        let what = hub_name(&layout, hub).map_or_else(|| "the catalog".to_owned(), |hub| format!("hub {hub}, partitions {numbers}"));
+        let what = hub_name(&layout, hub)
+            .map_or_else(|| "the catalog".to_owned(), |hub| format!("hub {hub}, partitions {numbers}"));
         warning(&codes::QUORUM_LOST, format!("quorum lost since {}: {what}", time(since)))
     });
     status.warnings.splice(..0, declared);

@@ -39,7 +39,11 @@ fn node_name(layout: &Layout, id: NodeId) -> String {
 }
 
 /// Finds a partition by hub name and number.
-pub fn find_partition<'a>(layout: &'a Layout, hub: &str, number: u32) -> Result<&'a PlacementView, AdminError> {
+pub fn find_partition<'a>(
+    layout: &'a Layout,
+    hub: &str,
+    number: u32,
+) -> Result<&'a PlacementView, AdminError> {
     let found = layout.placement(find_hub(layout, hub)?.id, PartitionId(number));
     found.ok_or_else(|| AdminError::PartitionNotFound(format!("{hub:?} has no partition {number}")))
 }
@@ -52,11 +56,14 @@ pub async fn dump(node: &Node, layout: &Layout, placement: &PlacementView) -> Pa
 
 /// Describes the groups without a leader and the open recoveries, with the next steps.
 pub async fn status(node: &Node) -> RecoveryStatus {
-    let (layout, recoveries) = tokio::join!(biased; from_catalog(Box::pin(node.layout())), open_recoveries(node));
+    let (layout, recoveries) =
+        tokio::join!(biased; from_catalog(Box::pin(node.layout())), open_recoveries(node));
     let layout = &layout.unwrap_or_else(|| node.layout_last_known());
-    let leaderless = Vec::from_iter(active_placements(layout).filter(|it| !layout.leaders.contains_key(&group_of(it))));
+    let leaderless =
+        Vec::from_iter(active_placements(layout).filter(|it| !layout.leaders.contains_key(&group_of(it))));
     let groups = Vec::from_iter(leaderless.iter().copied().map(group_of));
-    let survey = Survey { layout, collected: node.collect_evidence(&groups, WAIT).await, lost: node.lost_quorums() };
+    let survey =
+        Survey { layout, collected: node.collect_evidence(&groups, WAIT).await, lost: node.lost_quorums() };
     let partitions = Vec::from_iter(leaderless.iter().map(|placement| survey.describe(placement)));
     let (open, me) = (recoveries.as_deref().unwrap_or_default(), node.gateway().me());
     RecoveryStatus {
@@ -72,7 +79,9 @@ pub async fn status(node: &Node) -> RecoveryStatus {
 }
 
 fn is_under_recovery(open: &[OpenRecovery], hub: Option<&str>, partition: u32) -> bool {
-    open.iter().any(|job| Some(job.hub.as_str()) == hub && !job.decision_pending && job.partitions.contains(&partition))
+    open.iter().any(|job| {
+        Some(job.hub.as_str()) == hub && !job.decision_pending && job.partitions.contains(&partition)
+    })
 }
 
 fn state(leaderless: &[PartitionDiagnosis], open: &[OpenRecovery]) -> RecoveryState {

@@ -39,8 +39,13 @@ impl Survey<'_> {
         let group = group_of(placement);
         let leader = self.layout.leaders.get(&group);
         let (data_loss, explanation) = leader.is_none().then(|| self.judge(placement)).unzip();
-        let found = self.collected.of(group).iter().map(|it| ReplicaView { replica: it.replica, node: NodeId(it.node) });
-        let all = placement.replicas.iter().copied().chain(found.filter(|it| !placement.replicas.contains(it)));
+        let found = self
+            .collected
+            .of(group)
+            .iter()
+            .map(|it| ReplicaView { replica: it.replica, node: NodeId(it.node) });
+        let all =
+            placement.replicas.iter().copied().chain(found.filter(|it| !placement.replicas.contains(it)));
         PartitionDiagnosis {
             hub: hub_name(self.layout, placement.hub),
             partition: placement.partition.0,
@@ -55,7 +60,9 @@ impl Survey<'_> {
     /// Forecasts a recovery from the replicas alone. A recovery plan also reads the backup, which may take long.
     fn judge(&self, placement: &PlacementView) -> (Option<DataLossRisk>, String) {
         match self.quorum(placement) {
-            Quorum::Reachable => return (None, "A quorum is reachable, but no leader is serving yet.".to_owned()),
+            Quorum::Reachable => {
+                return (None, "A quorum is reachable, but no leader is serving yet.".to_owned());
+            }
             Quorum::Unknown => return (None, "Running nodes have not reported all replicas yet.".to_owned()),
             Quorum::Missing => {}
         }

@@ -35,7 +35,9 @@ pub enum RestartError {
     #[error("cannot restart the replica: {0}")]
     Refused(String),
     /// The node did not reply in time.
-    #[error("the restart is not confirmed yet; it waits for any snapshot or backup that is reading the replica")]
+    #[error(
+        "the restart is not confirmed yet; it waits for any snapshot or backup that is reading the replica"
+    )]
     Unconfirmed,
 }
 
@@ -49,7 +51,12 @@ struct Request {
 
 impl Node {
     /// Restarts the replica of a hub's partition on any reachable node.
-    pub async fn restart_replica(self: &Arc<Self>, group: Group, on: NodeId, dry_run: bool) -> Result<(), RestartError> {
+    pub async fn restart_replica(
+        self: &Arc<Self>,
+        group: Group,
+        on: NodeId,
+        dry_run: bool,
+    ) -> Result<(), RestartError> {
         let request = Request { group: GroupId::of(group), dry_run };
         let refused = |why: &str| Err(RestartError::Refused(why.to_owned()));
         let reply = if on == self.gateway().me() {
@@ -59,7 +66,10 @@ impl Node {
         } else if self.hearing.is_older(on, NODE_CALLS_SINCE) {
             return refused("its node runs an older version; restart the whole node");
         } else {
-            timeout(WAIT, self.gateway().call_node(on, SERVICE, request.encode_to_vec().into())).await.ok().flatten()
+            timeout(WAIT, self.gateway().call_node(on, SERVICE, request.encode_to_vec().into()))
+                .await
+                .ok()
+                .flatten()
         };
         match reply {
             Some(error) if error.is_empty() => Ok(()),
@@ -113,7 +123,8 @@ impl Node {
         drop(changing);
         close(tables.map_err(|_| "it was closed meanwhile; restart the whole node")?).await;
         // The layout may predate a membership change.
-        self.reopen(replica.key, &ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec }, hub).await
+        self.reopen(replica.key, &ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec }, hub)
+            .await
     }
 
     fn restartable(&self, (hub, partition): Group) -> Result<(Arc<ReplicaHandle>, Address), &'static str> {
@@ -126,7 +137,9 @@ impl Node {
         if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {
             Err("its node's disk has failed, has stalled or is full; `outlast status` there has the remedy")
         } else if replica.is_damaged() || replica.has_rot() || replica.is_forked() {
-            Err("its data is corrupt or has diverged, which a restart does not repair; see `outlast health show`")
+            Err(
+                "its data is corrupt or has diverged, which a restart does not repair; see `outlast health show`",
+            )
         } else if replica.has_halted() && !self.is_one_of_several() {
             Err("a halted partition of a single node resumes only when the node restarts")
         } else {
@@ -138,7 +151,8 @@ impl Node {
         let (group, read) = (place_of(key), self.log.read(key).await);
         let _changing = self.changing_hubs.lock().await;
         // Opening without the log would forget votes and acknowledged entries.
-        let log = read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
+        let log =
+            read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
         let log = log.map_err(|why| {
             self.hearing.broke(group, Broken::Failed(key));
             self.metrics.partitions.halted.inc();
@@ -151,7 +165,10 @@ impl Node {
         }
         // The replica needs to learn its members and its hub's owner again.
         self.hearing.catalog_moved();
-        self.seats.find(key).map(drop).ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
+        self.seats
+            .find(key)
+            .map(drop)
+            .ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
     }
 }
 
