@@ -276,6 +276,11 @@ impl Admits for Admitting {
                 );
                 return Err(Refusal::new(&codes::PEER_VERSION, text));
             }
+            if self.0.lost_quorums().keys().any(|(hub, _)| *hub == engine::catalog::CATALOG) {
+                let text = "the catalog has lost its quorum, and a new node cannot restore it; run `outlast recovery \
+                            status` on a surviving node";
+                return Err(refused(text.to_owned()));
+            }
             // The first number is for the node that the cluster began with.
             let mut known = self.0.known();
             let first = known.wait_for(|layout| !layout.nodes.is_empty());

@@ -121,7 +121,12 @@ impl Tasks {
             }
             sleep(RESULT_KEPT_FOR).await;
         };
-        tasks.push_back(Task { info, outcome, polled, handle: tokio::spawn(run).abort_handle() });
+        tasks.push_back(Task {
+            info,
+            outcome,
+            polled,
+            handle: tokio::spawn(crate::peers::fail_fast::inherit(run)).abort_handle(),
+        });
         Ok(())
     }
 

@@ -20,7 +20,6 @@ use crate::node::Node;
 use crate::node::evidence::{GroupId, NODE_CALLS_SINCE};
 use crate::node::hubs::to_its_end;
 use crate::partition::address::Address;
-use crate::partition::messages::Event;
 use crate::partition::replica::ReplicaHandle;
 
 const SERVICE: u32 = 111;
@@ -116,7 +115,8 @@ impl Node {
         }
         tracing::info!(hub = hub.name, partition = group.1.0, "restarting a replica");
         // Ends its leadership in order, which recalls its work items and wakes its waiters.
-        address.send(Event::Stalled(true));
+        let clock = self.clock();
+        drop(address.visit(move |partition| partition.stop_serving(clock)));
         let tables = address.inspect(|partition| partition.tables()).await;
         self.close_replica(group, Broken::Restarting).await;
         self.metrics.partitions.halted.dec_by(replica.has_halted().into());

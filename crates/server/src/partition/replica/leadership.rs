@@ -110,6 +110,11 @@ impl Partition {
         (is_full || is_stalled || self.aside_ticks > 0) && !self.group.is_lone_voter()
     }
 
+    /// Ends active leadership permanently, as an expired node lease would. The replica is about to be closed.
+    pub(crate) fn stop_serving(&mut self, clock: std::sync::Arc<dyn platform::Clock>) {
+        self.tuning.serving = crate::partition::serving::Serving::not_yet(clock);
+    }
+
     /// See [`Event::StepAside`].
     pub(in crate::partition) fn step_aside(&mut self) -> Result<(), Halt> {
         if self.leader.is_none() || self.group.is_lone_voter() {
