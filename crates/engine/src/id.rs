@@ -14,6 +14,8 @@ pub enum InvalidId {
     Empty,
     /// More than [`limits::INSTANCE_ID_CHARS_MAX`] characters or [`limits::INSTANCE_ID_BYTES_MAX`] bytes.
     TooLong,
+    /// More than [`limits::DERIVED_ID_BYTES_MAX`] bytes.
+    DerivedTooLong,
     /// A control character: ids are shown in terminals, logs and web pages. Or what begins a payload's reference.
     ControlCharacter,
     /// It should name an entity and is not of the form `@name@key`.
@@ -30,6 +32,9 @@ impl fmt::Display for InvalidId {
                 limits::INSTANCE_ID_CHARS_MAX,
                 limits::INSTANCE_ID_BYTES_MAX
             ),
+            Self::DerivedTooLong => {
+                write!(f, "the length of an id must not exceed {} bytes", limits::DERIVED_ID_BYTES_MAX)
+            }
             Self::ControlCharacter => f.write_str("an id must not contain control characters or U+10FFFF"),
             Self::NoEntity => f.write_str("the id of an entity has the form @name@key"),
         }
@@ -41,16 +46,28 @@ impl fmt::Display for InvalidId {
 pub struct InstanceId(Arc<str>);
 
 impl InstanceId {
-    /// Parses an id that came from outside.
+    /// Parses the id of an instance that a client starts. Its lower limit leaves room for derived ids.
+    pub fn parse_root(text: &str) -> Result<Self, InvalidId> {
+        if text.len() > limits::INSTANCE_ID_BYTES_MAX || text.chars().count() > limits::INSTANCE_ID_CHARS_MAX {
+            return Err(InvalidId::TooLong);
+        }
+        Self::parse(text)
+    }
+
+    /// Parses an id with the limit that applies in `edition`.
+    pub fn parse_in(edition: u32, text: &str) -> Result<Self, InvalidId> {
+        if edition >= limits::DERIVED_IDS_SINCE { Self::parse(text) } else { Self::parse_root(text) }
+    }
+
+    /// Parses an id to look up. Code that can create an instance uses [`Self::parse_in`].
     pub fn parse(text: &str) -> Result<Self, InvalidId> {
         if text.is_empty() {
             return Err(InvalidId::Empty);
         }
-        // Nearly all ids are, and are parsed a dozen times for each step: then bytes are characters.
+        // Nearly all ids are printable ASCII, and are parsed a dozen times for each step.
         let is_plain = text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~'));
-        let chars = if is_plain { text.len() } else { text.chars().count() };
-        if text.len() > limits::INSTANCE_ID_BYTES_MAX || chars > limits::INSTANCE_ID_CHARS_MAX {
-            return Err(InvalidId::TooLong);
+        if text.len() > limits::DERIVED_ID_BYTES_MAX {
+            return Err(InvalidId::DerivedTooLong);
         }
         if !is_plain && (text.chars().any(char::is_control) || crate::payload::has_mark(text)) {
             return Err(InvalidId::ControlCharacter);
@@ -101,15 +118,20 @@ impl EntityId {
         text.strip_prefix('@').is_some_and(|rest| rest.contains('@'))
     }
 
-    /// Parses an id that came from outside.
+    /// Parses an id to look up. Code that can create an entity uses [`Self::parse_in`].
     pub fn parse(text: &str) -> Result<Self, InvalidId> {
+        Self::parse_in(limits::DERIVED_IDS_SINCE, text)
+    }
+
+    /// Parses an id with the limit that applies in `edition`.
+    pub fn parse_in(edition: u32, text: &str) -> Result<Self, InvalidId> {
         let parts = text.strip_prefix('@').and_then(|rest| rest.split_once('@'));
         let (name, key) = parts.filter(|(name, _)| !name.is_empty()).ok_or(InvalidId::NoEntity)?;
         // Folding of other letters depends on a table that changes; replicas must agree forever.
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return InstanceId::parse(&format!("@{}@{key}", name.to_ascii_lowercase())).map(Self);
+            return InstanceId::parse_in(edition, &format!("@{}@{key}", name.to_ascii_lowercase())).map(Self);
         }
-        InstanceId::parse(text).map(Self)
+        InstanceId::parse_in(edition, text).map(Self)
     }
 
     /// Takes an id that was parsed before it was stored or logged.
@@ -262,15 +284,16 @@ mod tests {
         for text in ["", "counter@a", "@counter", "@@a"] {
             assert_eq!(EntityId::parse(text), Err(InvalidId::NoEntity), "{text:?}");
         }
-        assert_eq!(EntityId::parse(&format!("@a@{}", "x".repeat(98))), Err(InvalidId::TooLong));
+        assert_eq!(EntityId::parse_in(4, &format!("@a@{}", "x".repeat(98))), Err(InvalidId::TooLong));
     }
 
     #[test]
     fn ids_that_are_empty_too_long_or_unprintable_are_refused() {
         assert_eq!(InstanceId::parse(""), Err(InvalidId::Empty));
         assert_eq!(InstanceId::parse("a\nb"), Err(InvalidId::ControlCharacter));
-        assert_eq!(InstanceId::parse(&"x".repeat(101)), Err(InvalidId::TooLong));
-        assert!(InstanceId::parse(&"x".repeat(100)).is_ok());
-        assert!(InstanceId::parse(&"𝄞".repeat(100)).is_ok());
+        assert_eq!(InstanceId::parse_root(&"x".repeat(101)), Err(InvalidId::TooLong));
+        assert_eq!(InstanceId::parse(&"x".repeat(1_001)), Err(InvalidId::DerivedTooLong));
+        assert!(InstanceId::parse(&"x".repeat(1_000)).is_ok());
+        assert!(InstanceId::parse_root(&"𝄞".repeat(100)).is_ok());
     }
 }

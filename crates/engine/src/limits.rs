@@ -3,10 +3,16 @@
 //! All replicas must agree on them, so a change needs a new format version. Operator settings are
 //! in `server::config`.
 
-/// Characters (Unicode scalar values) in an instance id: the SDKs' own bound.
+/// Characters (Unicode scalar values) in the id of an instance that a client starts: the SDKs' own bound.
 pub const INSTANCE_ID_CHARS_MAX: usize = 100;
-/// Bytes in an instance id: 100 characters of 4 bytes.
+/// Bytes in such an id: 100 characters of 4 bytes.
 pub const INSTANCE_ID_BYTES_MAX: usize = 400;
+/// Bytes in any other id. SDKs append a task number for each level of sub-orchestrations, append a time to a
+/// schedule's id, and prepend an entity's name to its key. Request ids, which they derive from this in turn, must
+/// still fit [`NAME_BYTES_MAX`].
+pub const DERIVED_ID_BYTES_MAX: usize = 1_000;
+/// The first edition with [`DERIVED_ID_BYTES_MAX`].
+pub const DERIVED_IDS_SINCE: u32 = 5;
 /// Bytes in an orchestration, activity or event name, and in a version.
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// Bytes in one value: an input, a result, what an event carries, an entity's state. As much as the

@@ -157,14 +157,14 @@ impl Call {
 
     /// An instance id from the wire that the caller may touch.
     pub(super) fn instance(&self, id: &str) -> Result<InstanceId, Status> {
-        let id = check::instance_id(id)?;
+        let id = check::instance_id(self.shared.node.gateway().agreed().edition(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), &id))?;
         Ok(id)
     }
 
     /// An entity's id from the wire that the caller may touch.
     pub(super) fn entity(&self, id: &str) -> Result<EntityId, Status> {
-        let id = check::entity_id(id)?;
+        let id = check::entity_id(self.shared.node.gateway().agreed().edition(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), id.as_instance()))?;
         Ok(id)
     }

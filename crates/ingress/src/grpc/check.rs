@@ -16,18 +16,24 @@ use tonic::Status;
 use super::status::invalid;
 
 /// An instance id. Ids of the form `@name@key` belong to entities.
-pub(super) fn instance_id(text: &str) -> Result<InstanceId, Status> {
+pub(super) fn instance_id(edition: u32, text: &str) -> Result<InstanceId, Status> {
     if EntityId::is_meant(text) {
         let told = format!("{text:?} is an entity id, not an orchestration id");
         return Err(invalid(&codes::ID_INVALID, told));
     }
-    InstanceId::parse(text)
+    InstanceId::parse_in(edition, text)
+        .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
+}
+
+/// Checks the id of an instance that a client starts.
+pub(super) fn root_id(text: &str) -> Result<InstanceId, Status> {
+    InstanceId::parse_root(text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
 /// An entity's id.
-pub(super) fn entity_id(text: &str) -> Result<EntityId, Status> {
-    EntityId::parse(text)
+pub(super) fn entity_id(edition: u32, text: &str) -> Result<EntityId, Status> {
+    EntityId::parse_in(edition, text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
@@ -121,16 +127,16 @@ mod tests {
 
     #[test]
     fn an_id_that_is_too_long_is_refused_by_its_length() {
-        let status = instance_id(&"x".repeat(101)).expect_err("too long");
+        let status = root_id(&"x".repeat(101)).expect_err("too long");
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         assert!(status.message().contains("length"), "{}", status.message());
     }
 
     #[test]
     fn an_entitys_id_is_no_orchestrations() {
-        assert!(instance_id("@counter@a").is_err());
-        assert!(instance_id("@counter").is_ok());
-        assert!(instance_id("a@b@c").is_ok());
+        assert!(instance_id(engine::catalog::EDITION, "@counter@a").is_err());
+        assert!(instance_id(engine::catalog::EDITION, "@counter").is_ok());
+        assert!(instance_id(engine::catalog::EDITION, "a@b@c").is_ok());
     }
 
     #[test]

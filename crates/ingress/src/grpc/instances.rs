@@ -46,7 +46,7 @@ pub(super) async fn start(
 ) -> Result<proto::CreateInstanceResponse, Failure> {
     let instance = match request.instance_id.as_str() {
         "" => call.instance(&call.new_instance_id()?)?,
-        given => call.instance(given)?,
+        given => call.instance(check::root_id(given)?.as_str())?,
     };
     let execution = match request.execution_id {
         Some(given) if !given.is_empty() => check::name("an execution id", given)?,

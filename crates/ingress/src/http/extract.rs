@@ -262,7 +262,12 @@ pub(super) fn parse_new_id(text: &str) -> Result<InstanceId, Problem> {
         let told = format!("{text:?} is an entity's id, not an orchestration's");
         return Err(Problem::new(&codes::ID_INVALID, told));
     }
-    parse_id(text)
+    parse_root_id(text)
+}
+
+/// Parses an ID with the lower length limit for IDs that a client chooses.
+pub(super) fn parse_root_id(text: &str) -> Result<InstanceId, Problem> {
+    InstanceId::parse_root(text).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
 }
 
 /// The name of an orchestration, event or version; `field` is what errors call it.

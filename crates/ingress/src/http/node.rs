@@ -122,6 +122,12 @@ impl NodeApi {
         self.node()?.known_hub(name).await.map_err(|error| from_hub(&error))
     }
 
+    /// Rejects an ID that is too long for the cluster version. An older node would drop or misread the request.
+    fn check_id(&self, id: &InstanceId) -> Result<(), Problem> {
+        let parsed = InstanceId::parse_in(self.node()?.gateway().agreed().edition(), id.as_str());
+        parsed.map(drop).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
+    }
+
     /// A hub that has just been changed.
     async fn shown(&self, name: &str) -> Result<api::Hub, Problem> {
         let node = self.node()?;
@@ -442,6 +448,7 @@ impl Backend for NodeApi {
 
     fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
         Box::pin(async move {
+            self.check_id(&id)?;
             let hub = match &command {
                 Command::StartOrchestration(_) | Command::SignalEntity(_) => {
                     self.node()?.hub(&hub).await.map_err(|error| from_hub(&error))?
@@ -454,6 +461,7 @@ impl Backend for NodeApi {
 
     fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
+            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await.map_err(unavailable)?;
             Ok(found.map(|view| to_api(&hub, view)))
@@ -462,6 +470,7 @@ impl Backend for NodeApi {
 
     fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>> {
         Box::pin(async move {
+            self.check_id(&id)?;
             let found = self.hub(&hub).await?.instance(&id, true).await.map_err(unavailable)?;
             Ok(found.map(crate::start_like))
         })
@@ -469,6 +478,7 @@ impl Backend for NodeApi {
 
     fn wait(&self, hub: String, id: InstanceId, timeout: Duration) -> Answer<'_, Option<api::Instance>> {
         Box::pin(async move {
+            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = self.wait_until_ended(&hub, &id, timeout).await?;
             Ok(found.map(|view| to_api(&hub, view)))
@@ -511,7 +521,7 @@ impl Backend for NodeApi {
     }
 
     fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
-        Box::pin(async move { entities::show(&*self.hub(&hub).await?, &id).await })
+        Box::pin(async move { self.check_id(id.as_instance())?; entities::show(&*self.hub(&hub).await?, &id).await })
     }
 
     fn entities(
@@ -563,6 +573,7 @@ impl Backend for NodeApi {
         limit: usize,
     ) -> Answer<'_, Option<api::History>> {
         Box::pin(async move {
+            self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let (place, before) = cursor::history_place(after.as_deref())?;
             let Some(page) = hub.history(&id, place, limit).await.map_err(unavailable)? else {

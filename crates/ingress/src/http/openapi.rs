@@ -131,17 +131,18 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         // Durable Functions treats an empty value as absent.
         "version" | "op" => (0, 1_024, "^[^\\x00-\\x1f\\x7f-\\x9f]*$"),
         "id" if path.contains("/entities/") => {
-            (3, 100, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
+            (3, 1_000, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
         }
         "node" => (1, 64, "^[A-Za-z0-9._-]+$"),
-        "id" => (1, 100, PRINTABLE),
-        "name" if path.ends_with("/resolve") => (1, 100, PRINTABLE),
+        "id" if path.contains("/singletons/") || path.contains("/orchestrators/") => (1, 100, PRINTABLE),
+        "id" => (1, 1_000, PRINTABLE),
+        "name" if path.ends_with("/resolve") => (1, 1_000, PRINTABLE),
         "name" if path.contains("/schedules/") || path.contains("/credentials/") => {
             (1, 64, "^[A-Za-z0-9._-]+$")
         }
         // With two `@` they must fit in an ID.
         "name" | "key" if path.ends_with("/entities/{name}/{key}") => {
-            (1, 97, "^[^@\\x00-\\x1f\\x7f-\\x9f]+$")
+            (1, 997, "^[^@\\x00-\\x1f\\x7f-\\x9f]+$")
         }
         "runtimeStatus" => (0, 256, STATUSES),
         "createdTimeTo" | "lastOperationTimeFrom" | "lastOperationTimeTo" => (0, 64, DATE),

@@ -11,7 +11,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 
 use super::App;
-use super::extract::{IdempotencyKey, InstancePath, Json, Params};
+use super::extract::{IdempotencyKey, InstancePath, Json, Params, parse_root_id};
 use super::permits::Need;
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
@@ -45,6 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Read, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
     let name = path.id.as_str().to_owned();
     let held = app.backend.singleton(path.hub, path.id).await?;
     let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
@@ -68,6 +69,7 @@ async fn hold(
     Json(new): Json<NewHolder>,
 ) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
     if !(1..=SECONDS_MAX).contains(&new.seconds) {
         return Err(Problem::new(&codes::BODY_INVALID, "`seconds` must be 1 to 86400"));
     }
@@ -105,6 +107,7 @@ async fn release(
     repeat: IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
     let command = HoldSingleton {
         name: path.id.as_str().to_owned(),
         request: repeat.request,

@@ -50,7 +50,7 @@ pub(super) fn perform_all(
     addition: &mut Addition,
 ) -> Loaded<Outcome> {
     let (actions, lock_way) = (&turn.actions, turn.lock_way());
-    let refusal = refusal(actions).or_else(|| asking::refusal(instance, actions));
+    let refusal = refusal(actions).or_else(|| asking::refusal(state.edition, instance, actions));
     if let Some(failure) = refusal {
         let complete =
             CompleteOrchestration { failure_details: Some(failure), ..CompleteOrchestration::default() };
@@ -246,7 +246,7 @@ fn send_event(state: &mut State, step: &mut Step, action: &SendEvent) -> Loaded<
     let sent =
         EventSent { instance_id: target.to_owned(), name: action.name.clone(), input: action.data.clone() };
     step.addition.push(&confirmation(state.at, step.id, EventKind::EventSent(sent)));
-    let Ok(id) = InstanceId::parse(target) else { return Ok(()) };
+    let Ok(id) = InstanceId::parse_in(state.edition, target) else { return Ok(()) };
     let raised = EventRaised { name: action.name.clone(), input: action.data.clone() };
     let raised = event(state.at, EventKind::EventRaised(raised));
     let message = command::SendEvent { instance: target.to_owned(), event: raised };
@@ -254,7 +254,7 @@ fn send_event(state: &mut State, step: &mut Step, action: &SendEvent) -> Loaded<
 }
 
 fn terminate(state: &mut State, action: &TerminateOrchestration) -> Loaded<()> {
-    let Ok(id) = InstanceId::parse(&action.instance_id) else { return Ok(()) };
+    let Ok(id) = InstanceId::parse_in(state.edition, &action.instance_id) else { return Ok(()) };
     let message = TerminateInstance {
         instance: action.instance_id.clone(),
         parent: None,
@@ -285,7 +285,7 @@ fn create_child(
     };
     let created = EventKind::SubOrchestrationInstanceCreated(created);
     step.addition.push(&confirmation(state.at, step.id, created));
-    let problem = match InstanceId::parse(&child) {
+    let problem = match InstanceId::parse_in(state.edition, &child) {
         Ok(_) if EntityId::is_meant(&child) => "ids of the form @name@key belong to entities".to_owned(),
         Ok(id) => return start_child(state, instance, (step.id, id), action),
         Err(problem) => problem.to_string(),

@@ -64,10 +64,23 @@ pub(super) async fn settle(
         unregistered::pass_on(hub, &token, name);
         return Ok(());
     }
-    match kept(answer, shared.node.config().hubs.id_reuse_policy) {
+    let outcome = kept(answer, shared.node.config().hubs.id_reuse_policy);
+    match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().edition(), outcome)) {
         Ok(outcome) => bring(hub, &token, outcome).await,
         Err(failure) => fail(hub, &token, failure).await,
     }
+}
+
+/// Fails a batch with a target id that is too long for `edition`, because the engine would drop the action.
+fn check_targets(edition: u32, batch: CompleteEntityBatch) -> Result<CompleteEntityBatch, FailureDetails> {
+    let targets = batch.actions.iter().filter_map(|action| action.kind.as_ref()).map(|kind| match kind {
+        OperationActionKind::Signal(signal) => &signal.entity,
+        OperationActionKind::Start(start) => &start.instance,
+    });
+    for id in targets.filter(|id| !id.is_empty()) {
+        InstanceId::parse_in(edition, id).map_err(|problem| invalid(problem.to_string()))?;
+    }
+    Ok(batch)
 }
 
 /// Nothing of a batch's answer can be kept.

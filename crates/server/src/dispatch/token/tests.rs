@@ -107,7 +107,7 @@ fn a_signed_text_that_we_would_write_otherwise_is_malformed() {
 #[test]
 fn the_largest_ids_fit_a_token() {
     let token = Token {
-        instance: InstanceId::parse(&"𝄞".repeat(100)).expect("an id"),
+        instance: InstanceId::parse(&"𝄞".repeat(250)).expect("an id"),
         execution: "x".repeat(1_024),
         epoch: Epoch { lineage: Lineage(u64::MAX), lease: LeaseEpoch(u64::MAX), term: u64::MAX },
         hand_out: HandOutId(u64::MAX),

@@ -44,7 +44,7 @@ super::codes! { REQUEST_CODES
         "Choose another id, or list the statuses in which the instance may be replaced. If this request was a retry, the first attempt succeeded."
     }
     Error ID_INVALID "OL-2012" "instance id is invalid" {
-        "An instance id must have 1 to 100 characters (at most 400 bytes) and no control characters."
+        "An instance id must have 1 to 100 characters (at most 400 bytes) and no control characters. From cluster version 5, the id of an entity, or of an instance that an orchestration or entity starts, may have 1,000 bytes."
         "Nothing was changed."
         "Choose another id."
     }

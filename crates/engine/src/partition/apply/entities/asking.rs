@@ -28,7 +28,7 @@ const INVALID_ENTITY: &str = "InvalidEntity";
 const INVALID_SECTION: &str = "InvalidCriticalSection";
 
 /// Why a turn's list cannot be done for what it asks of entities, if so.
-pub(in crate::partition::apply) fn refusal(
+pub(in crate::partition::apply) fn refusal(edition: u32, 
     instance: &Instance,
     actions: &[Action],
 ) -> Option<FailureDetails> {
@@ -41,13 +41,13 @@ pub(in crate::partition::apply) fn refusal(
         match &message.kind {
             None => return Some(refused(INVALID_ENTITY, "an entity message of no kind".to_owned())),
             Some(EntityMessage::EntityOperationSignaled(signal)) => {
-                if let Err(failure) = target(signal.target_instance_id.as_ref()) {
+                if let Err(failure) = target(edition, signal.target_instance_id.as_ref()) {
                     return Some(failure);
                 }
             }
             Some(EntityMessage::EntityOperationCalled(_)) => {}
             Some(EntityMessage::EntityUnlockSent(unlock)) => {
-                let unlocked = canonical(unlock.target_instance_id.as_ref());
+                let unlocked = canonical(edition, unlock.target_instance_id.as_ref());
                 if let Some((id, left)) = &mut open
                     && *id == unlock.critical_section_id
                 {
@@ -64,7 +64,7 @@ pub(in crate::partition::apply) fn refusal(
                     );
                     return Some(refused(INVALID_SECTION, message));
                 }
-                match lock_set(request) {
+                match lock_set(edition, request) {
                     Ok(entities) => open = Some((request.critical_section_id.clone(), entities)),
                     Err(failure) => return Some(failure),
                 }
@@ -78,21 +78,21 @@ fn refused(kind: &str, message: String) -> FailureDetails {
     FailureDetails::new(kind, message)
 }
 
-fn target(text: Option<&String>) -> Result<EntityId, FailureDetails> {
+fn target(edition: u32, text: Option<&String>) -> Result<EntityId, FailureDetails> {
     let text = text.map_or("", String::as_str);
-    EntityId::parse(text).map_err(|problem| {
+    EntityId::parse_in(edition, text).map_err(|problem| {
         let message = format!("the entity {} cannot be asked: {problem}", text.escape_debug());
         refused(INVALID_ENTITY, message)
     })
 }
 
-fn canonical(text: Option<&String>) -> String {
-    target(text).map_or_else(|_| String::new(), |id| id.as_str().to_owned())
+fn canonical(edition: u32, text: Option<&String>) -> String {
+    target(edition, text).map_or_else(|_| String::new(), |id| id.as_str().to_owned())
 }
 
 /// The entities to lock: each once, in the one order in which all lock.
-fn lock_set(request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDetails> {
-    let parsed = request.lock_set.iter().map(|id| target(Some(id)).map(|id| id.as_str().to_owned()));
+fn lock_set(edition: u32, request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDetails> {
+    let parsed = request.lock_set.iter().map(|id| target(edition, Some(id)).map(|id| id.as_str().to_owned()));
     let entities: BTreeSet<String> = parsed.collect::<Result<_, _>>()?;
     if entities.len() > limits::LOCK_SET_MAX {
         let message = format!(
@@ -141,7 +141,7 @@ fn operation(state: &State, id: &EntityId, kind: EventKind) -> MessageBody {
 }
 
 fn send_signal(state: &mut State, signal: &EntityOperationSignaled) -> Loaded<()> {
-    let Ok(id) = target(signal.target_instance_id.as_ref()) else { return Ok(()) };
+    let Ok(id) = target(state.edition, signal.target_instance_id.as_ref()) else { return Ok(()) };
     let message = operation(state, &id, EventKind::EntityOperationSignaled(signal.clone()));
     state.send(id.as_instance(), message)
 }
@@ -159,7 +159,7 @@ fn send_call(
         ..call.clone()
     };
     instance.row.open_calls += u32::from(listener == Listener::Execution);
-    match target(call.target_instance_id.as_ref()) {
+    match target(state.edition, call.target_instance_id.as_ref()) {
         Ok(id) => {
             let message = operation(state, &id, EventKind::EntityOperationCalled(called.clone()));
             state.send(id.as_instance(), message)?;
@@ -217,7 +217,7 @@ fn open_section(
     request: &EntityLockRequested,
     way: LockWay,
 ) -> Loaded<()> {
-    let Ok(entities) = lock_set(request) else { return Ok(()) };
+    let Ok(entities) = lock_set(state.edition, request) else { return Ok(()) };
     let entities: Vec<String> = entities.into_iter().collect();
     let id = request.critical_section_id.clone();
     let section = section_of(instance, &id);
@@ -257,7 +257,7 @@ fn release_one(state: &mut State, instance: &mut Instance, unlock: &EntityUnlock
     if !section.granted {
         return release_section(state, instance);
     }
-    let entity = canonical(unlock.target_instance_id.as_ref());
+    let entity = canonical(state.edition, unlock.target_instance_id.as_ref());
     let Some(position) = section.entities.iter().position(|held| *held == entity) else { return Ok(()) };
     section.entities.remove(position);
     if section.entities.is_empty() {
@@ -288,7 +288,7 @@ mod tests {
     fn a_critical_section_locks_its_last_entity_and_fails_with_the_next() {
         let locked = |count: usize| {
             let ids = (0..count).map(|number| format!("@counter@{number}"));
-            lock_set(&EntityLockRequested { lock_set: ids.collect(), ..EntityLockRequested::default() })
+            lock_set(state.edition, &EntityLockRequested { lock_set: ids.collect(), ..EntityLockRequested::default() })
         };
         assert_eq!(locked(limits::LOCK_SET_MAX).map(|set| set.len()), Ok(limits::LOCK_SET_MAX));
         let refused = locked(limits::LOCK_SET_MAX + 1).expect_err("one too many");

@@ -97,7 +97,7 @@ fn take(state: &mut State, entity: &mut Entity, command: &CompleteEntityBatch) -
 fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKind>) -> Loaded<()> {
     match action {
         Some(OperationActionKind::Signal(operation)) => {
-            let Ok(target) = EntityId::parse(&operation.entity) else { return Ok(()) };
+            let Ok(target) = EntityId::parse_in(state.edition, &operation.entity) else { return Ok(()) };
             let mut operation = operation.clone();
             target.as_str().clone_into(&mut operation.entity);
             state.send(target.as_instance(), MessageBody::EntityOperation(operation))
@@ -105,7 +105,7 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
         Some(OperationActionKind::Start(start)) => {
             let execution = state.next_task().execution(from.as_str());
             let instance = if start.instance.is_empty() { &execution } else { &start.instance };
-            let Ok(target) = InstanceId::parse(instance) else { return Ok(()) };
+            let Ok(target) = InstanceId::parse_in(state.edition, instance) else { return Ok(()) };
             let instance = instance.clone();
             let replaces_finished = start.replaces_finished && state.edition >= REPLACING_SINCE;
             let start =

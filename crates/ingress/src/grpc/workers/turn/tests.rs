@@ -57,7 +57,7 @@ fn what_an_orchestrations_code_can_cause_fails_the_orchestration() {
     assert_eq!(failure_of(task("", "1")), "InvalidAction");
     let child = CreateSubOrchestration {
         name: "child".into(),
-        instance_id: "x".repeat(101),
+        instance_id: "x".repeat(1_001),
         ..CreateSubOrchestration::default()
     };
     assert_eq!(failure_of(action(ActionKind::CreateSubOrchestration(child))), "InvalidAction");
