@@ -36,8 +36,14 @@ pub const ENTRY_BYTES_MAX: usize = 32 << 20;
 pub const WORK_ITEM_BYTES_MAX: usize = 4 << 20;
 /// Bytes of a history that one entry reads whole: to rewind it, or to see what beside a failure was done before.
 pub const REWIND_BYTES_MAX: u64 = 16 << 20;
-/// Actions in one turn: a fan-out of 10,000 and room to spare.
-pub const TURN_ACTIONS_MAX: usize = 20_000;
+/// Actions in one turn: a fan-out of 100,000 and room to spare.
+pub const TURN_ACTIONS_MAX: usize = 120_000;
+/// The limit on a turn's actions that applies to entries of `edition`.
+pub(crate) const fn turn_actions_max(edition: u32) -> usize {
+    if edition >= 5 { TURN_ACTIONS_MAX } else { 20_000 }
+}
+/// Actions in one entity batch.
+pub const BATCH_ACTIONS_MAX: usize = 20_000;
 /// Events waiting in one instance's inbox; beyond it `raise_event` is refused.
 pub const INBOX_EVENTS_MAX: u32 = 100_000;
 /// Operations and lock requests waiting for one entity; beyond it a client's signal is refused and

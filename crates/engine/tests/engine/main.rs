@@ -13,6 +13,7 @@ mod feed;
 mod formats;
 mod imports;
 mod lease;
+mod limits;
 mod models;
 mod outcomes;
 mod payloads;

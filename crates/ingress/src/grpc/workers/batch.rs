@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use engine::event::{EntityOperationSignaled, EventKind, FailureDetails, HistoryEvent};
 use engine::id::{EntityId, InstanceId};
-use engine::limits::{TURN_ACTIONS_MAX, TURN_BYTES_MAX};
+use engine::limits::{BATCH_ACTIONS_MAX, TURN_BYTES_MAX};
 use engine::partition::command::{
     Command, CompleteEntityBatch, EntityOperation, OperationAction, OperationActionKind, OperationResult,
     StartDetached,
@@ -154,11 +154,11 @@ fn actions(
     reuse: IdReusePolicy,
 ) -> Result<Vec<OperationAction>, FailureDetails> {
     let bytes = answer.encoded_len();
-    if bytes > TURN_BYTES_MAX || answer.actions.len() > TURN_ACTIONS_MAX {
+    if bytes > TURN_BYTES_MAX || answer.actions.len() > BATCH_ACTIONS_MAX {
         let count = answer.actions.len();
         return Err(turn::too_large(format!(
             "the batch response has {bytes} bytes and {count} actions; the limits are {TURN_BYTES_MAX} \
-             bytes and {TURN_ACTIONS_MAX} actions"
+             bytes and {BATCH_ACTIONS_MAX} actions"
         )));
     }
     turn::value("the entity's state", answer.entity_state.as_deref())?;

@@ -34,7 +34,7 @@ super::codes! { WORK_CODES
         "No action is needed. To have terminations confirmed, run a worker for this orchestration."
     }
     Error TURN_TOO_LARGE "OL-3007" "orchestration turn response is too large" {
-        "A worker's response for one turn exceeded 16 MiB or 20,000 actions."
+        "A worker's response for one turn exceeded 16 MiB or 120,000 actions."
         "None of its actions were executed. The orchestration failed with `PayloadTooLarge`, because a replay would produce the same response."
         "Schedule less work per turn, and pass references instead of data."
     }
