@@ -128,7 +128,7 @@ fn mailbox(value: &Bytes) -> Result<(), String> {
     MailKind::check(&chunk)
 }
 
-fn instance(value: &Bytes) -> Result<InstanceRow, String> {
+pub(crate) fn instance(value: &Bytes) -> Result<InstanceRow, String> {
     let row = InstanceRow::read(value).map_err(|error| error.to_string())?;
     if row.status.is_none() {
         return Err("an instance has no status".to_owned());

@@ -20,6 +20,7 @@ pub mod purges;
 mod request;
 mod rerun;
 pub mod schedules;
+pub mod search;
 pub mod singletons;
 pub(crate) mod state;
 pub mod view;

@@ -23,6 +23,7 @@ mod random_entities;
 mod scenarios;
 mod schedules;
 mod script;
+mod search;
 #[cfg(feature = "mutants")]
 mod seeded_bugs;
 mod support;

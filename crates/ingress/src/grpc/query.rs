@@ -76,7 +76,7 @@ async fn instances(
     size: usize,
 ) -> Result<lists::Page<InstanceView>, Status> {
     let wanted =
-        lists::Instances { partitions: hub.partition_ids().collect(), filter, accepts: |_: &_| true, detail };
+        lists::Instances { partitions: hub.partition_ids().collect(), filter, detail };
     lists::instances(hub, wanted, from, size).await.map_err(|error| status::unavailable(&error))
 }
 

@@ -19,6 +19,7 @@ use engine::id::{EntityId, HubId, InstanceId, NodeId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
 use engine::partition::schedules::command::{ChangeSchedule, PutSchedule};
+use engine::partition::search::{Attributes, Period, Search};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
@@ -40,7 +41,7 @@ use super::problem::Problem;
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
 
 /// Selects instances of a hub.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Matches any of these. Empty matches all.
     pub statuses: Vec<StatusFilter>,
@@ -52,6 +53,22 @@ pub struct Filter {
     pub created_before: Option<Timestamp>,
     /// Whether to include inputs, outputs and custom statuses.
     pub values: bool,
+    /// The remaining conditions.
+    pub attributes: Attributes,
+}
+
+/// Omits unset attributes. Cursors hash this text and must stay valid on older nodes.
+impl fmt::Debug for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = f.debug_struct("Filter");
+        text.field("statuses", &self.statuses).field("prefix", &self.prefix);
+        text.field("created_from", &self.created_from).field("created_before", &self.created_before);
+        text.field("values", &self.values);
+        if self.attributes != Attributes::default() {
+            text.field("attributes", &self.attributes);
+        }
+        text.finish()
+    }
 }
 
 /// One value of the `status` filter.
@@ -100,6 +117,20 @@ impl Filter {
             created_from: self.created_from,
             created_to: self.created_before,
             prefix: self.prefix.clone(),
+        }
+    }
+
+    /// The search for these instances. With an action, only for those to which it applies.
+    pub(super) fn search(&self, action: Option<api::BulkAction>) -> Search {
+        let is_wanted = |name, is_stuck| {
+            let status = super::convert::status(name);
+            self.includes(status, is_stuck) && action.is_none_or(|action| action.applies_to(status, is_stuck))
+        };
+        Search {
+            prefix: self.prefix.clone(),
+            created: Period::new(self.created_from, self.created_before),
+            attributes: self.attributes.clone(),
+            ..Search::by_status(is_wanted)
         }
     }
 

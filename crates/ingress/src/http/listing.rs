@@ -1,7 +1,7 @@
 //! Lists instances across the partitions of a hub.
 
 use engine::id::InstanceId;
-use engine::partition::view::{InstanceView, Waiting};
+use engine::partition::view::InstanceView;
 use server::lists::{self, Detail};
 use server::node::Hub;
 
@@ -16,16 +16,9 @@ pub(super) async fn list(
     after: Option<String>,
     limit: usize,
 ) -> Result<Page, Problem> {
-    let wanted = lists::Instances {
-        partitions: hub.partitions_shown(),
-        filter: filter.of_partitions(),
-        accepts: |view: &InstanceView| {
-            filter.includes(convert::status(view.status), matches!(view.waiting, Waiting::Stuck { .. }))
-        },
-        detail: if filter.values { Detail::Values } else { Detail::Bare },
-    };
+    let detail = if filter.values { Detail::Values } else { Detail::Bare };
     let from = cursor::list_place(after, InstanceId::parse)?;
-    let page = lists::instances(hub, wanted, from, limit).await.map_err(unavailable)?;
+    let page = lists::search(hub, &filter.search(None), detail, from, limit).await.map_err(unavailable)?;
     let instances = page.items.into_iter().map(|(_, view)| to_api(hub, view)).collect();
     Ok(Page { instances, next: page.next.map(cursor::list_text) })
 }

@@ -3,6 +3,7 @@
 //! Each page acquires a `peers::bulk` permit, so the caller must not already hold one.
 
 mod page;
+mod search;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use prost::Message as _;
 
 use self::page::Part;
 pub use self::page::{Item, Page, Place};
+pub use self::search::{count, search};
 use crate::node::Hub;
 use crate::partition::messages::Unavailable;
 
@@ -46,13 +48,11 @@ pub enum States {
 
 /// What a list of instances is to have.
 #[derive(Debug, Clone)]
-pub struct Instances<Accepts> {
+pub struct Instances {
     /// Those of these partitions, which are in order.
     pub partitions: Vec<PartitionId>,
     /// What the partitions look for.
     pub filter: InstancesFilter,
-    /// Which of those are wanted.
-    pub accepts: Accepts,
     /// How much of each.
     pub detail: Detail,
 }
@@ -60,18 +60,18 @@ pub struct Instances<Accepts> {
 /// At most `size` instances from a place on. One that stops passing the filter meanwhile is left out.
 pub async fn instances(
     hub: &Hub,
-    wanted: Instances<impl Fn(&InstanceView) -> bool>,
+    wanted: Instances,
     from: Place<InstanceId>,
     size: usize,
 ) -> Result<Page<InstanceView>, Unavailable> {
-    let Instances { partitions, ref filter, ref accepts, detail } = wanted;
+    let Instances { partitions, ref filter, detail } = wanted;
     let listed = Page::read(partitions, from, size, |Place { partition, after }, limit| async move {
         let page = hub.instances(partition, filter.clone(), after, limit).await?;
-        Ok(Part { items: page.instances.into_iter().filter(accepts).collect(), next: page.next })
+        Ok(Part { items: page.instances, next: page.next })
     });
     let in_detail = |view: InstanceView| async move {
         let view = hub.instance(&view.instance, detail == Detail::Values).await?;
-        Ok(view.filter(|view| filter.accepts(view) && accepts(view)))
+        Ok(view.filter(|view| filter.accepts(view)))
     };
     let read = async {
         if detail == Detail::Bare { listed.await } else { listed.await?.read_again(in_detail).await }

@@ -25,6 +25,7 @@ mod purges;
 pub mod queued;
 mod request_counts;
 mod schedules;
+mod search;
 mod start;
 pub mod store_writer;
 mod threads;

@@ -158,5 +158,6 @@ pub(super) fn filter(call: &Call) -> Result<Option<Filter>, Refused> {
         // This API's upper bound is inclusive.
         created_before: call.time("createdTimeTo")?.map(just_after),
         values: true,
+        ..Filter::default()
     }))
 }

@@ -18,7 +18,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 
 use super::actions::{Idempotency, refused};
-use crate::http::backend::{Filter, StatusFilter};
+use super::filter::Selection;
 use crate::http::extract::{
     HubPath, IdempotencyKey, InstancePath, Json, Params, page_size, parse_id, parse_name, parse_new_id,
     parse_tags, parse_value,
@@ -119,31 +119,9 @@ pub(in crate::http) fn wire_number(status: Status) -> i32 {
     }
 }
 
-fn parse_filter(query: &InstanceQuery) -> Result<Filter, Problem> {
-    let words = query.status.as_deref().unwrap_or("").split(',').filter(|word| !word.is_empty());
-    let time = |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
-    Ok(Filter {
-        statuses: words.map(parse_status).collect::<Result<_, _>>()?,
-        prefix: query.prefix.clone().unwrap_or_default(),
-        created_from: time("created_from", &query.created_from)?,
-        created_before: time("created_before", &query.created_before)?,
-        values: query.values,
-    })
-}
-
-fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
-    StatusFilter::parse(word).ok_or_else(|| {
-        let words: Vec<&str> =
-            Status::ALL.into_iter().map(Status::as_str).chain([StatusFilter::STUCK]).collect();
-        let shown: String = word.chars().take(32).collect();
-        Problem::new(
-            &codes::PARAMETER_INVALID,
-            format!("status: {shown:?} is not one of {}", words.join(", ")),
-        )
-    })
-}
-
 /// Lists instances.
+///
+/// Each request scans a bounded number of instances, so a page can be short or empty although `next` is set.
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/instances",
     tag = "instances", operation_id = "listInstances",
@@ -153,14 +131,12 @@ fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(listing): Params<InstanceQuery>,
+    Selection { filter, limit, cursor }: Selection,
     read_mode: ReadMode,
 ) -> Result<JsonBody<InstanceList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = parse_filter(&listing)?;
-    let limit = page_size(listing.limit)?;
     let name = format!("instances of {hub}: {filter:?}");
-    let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
+    let after = cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (page, as_of) =
         read_mode.read(&*app.backend, app.backend.instances(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));

@@ -7,6 +7,7 @@
 
 pub(super) mod moves;
 pub(super) mod queries;
+mod search;
 
 use super::core::{Halt, LogSpace, Partition};
 use super::leader::AwaitingCommit;

@@ -10,6 +10,7 @@ use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
+use engine::partition::search::{Matches, Search};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
     Child, Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
@@ -45,6 +46,15 @@ pub enum Query {
         after: Option<InstanceId>,
         /// Maximum page size.
         limit: usize,
+    },
+    /// The matches of a bounded scan, ordered by id. From edition 5 on.
+    Search {
+        /// Selects the instances.
+        search: Box<Search>,
+        /// Start after this id.
+        after: Option<InstanceId>,
+        /// Maximum page size, or `None` to count only.
+        limit: Option<usize>,
     },
     /// A page of an instance's history.
     History {
@@ -207,6 +217,7 @@ impl Query {
         match self {
             Self::Instance { .. }
             | Self::Instances { .. }
+            | Self::Search { .. }
             | Self::History { .. }
             | Self::Entity { .. }
             | Self::Schedule { .. }
@@ -235,6 +246,8 @@ pub enum QueryResult {
     Instance(Option<Box<InstanceView>>),
     /// To [`Query::Instances`].
     Instances(InstancesPage),
+    /// To [`Query::Search`].
+    Search(Matches),
     /// To [`Query::History`]; `None`: no such instance.
     History(Option<HistoryPage>),
     /// To [`Query::Children`].
@@ -306,7 +319,7 @@ impl QueryResult {
         match self {
             Self::Here(answer, _) => answer.bytes(),
             Self::Instance(Some(instance)) => instance.text_bytes(),
-            Self::Instances(page) => page.instances.iter().map(InstanceView::text_bytes).sum(),
+            Self::Instances(page) | Self::Search(Matches { page, .. }) => page.instances.iter().map(InstanceView::text_bytes).sum(),
             Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
             Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
             Self::Schedule(Some(schedule)) => of_schedule(schedule),

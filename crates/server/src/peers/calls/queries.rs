@@ -5,6 +5,7 @@ use engine::id::{HubId, InstanceId};
 use engine::partition::StatusName;
 use engine::partition::command::{Moment, Parent};
 use engine::partition::maintenance::ParkedId;
+use engine::partition::search::Search;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, InstancesFilter};
 use prost::Message;
 
@@ -21,7 +22,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -41,6 +42,8 @@ enum Kind {
     Instance(One),
     #[prost(message, tag = "2")]
     Instances(Instances),
+    #[prost(message, tag = "135")]
+    Search(WireSearch),
     #[prost(message, tag = "3")]
     History(Page),
     #[prost(message, tag = "4")]
@@ -159,6 +162,15 @@ struct Instances {
 }
 
 #[derive(Clone, PartialEq, Message)]
+struct WireSearch {
+    /// A limit of 0 asks for a count.
+    #[prost(message, required, tag = "1")]
+    page: Page,
+    #[prost(message, required, tag = "2")]
+    search: Search,
+}
+
+#[derive(Clone, PartialEq, Message)]
 struct Children {
     #[prost(message, required, tag = "1")]
     page: Page,
@@ -198,6 +210,7 @@ pub fn question(question: &Query) -> Bytes {
     WireQuery { kind: Some(wire(question)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm per query")]
 fn wire(question: &Query) -> Kind {
     let one = |name: &str, whole| One { name: name.to_owned(), whole };
     let page = |after: Option<&str>, limit: usize| Page {
@@ -214,6 +227,10 @@ fn wire(question: &Query) -> Kind {
             statuses: filter.statuses.iter().map(|status| status.wire()).collect(),
             created_from: moment(filter.created_from),
             created_to: moment(filter.created_to),
+        }),
+        Query::Search { search, after, limit } => Kind::Search(WireSearch {
+            page: page(after.as_ref().map(InstanceId::as_str), limit.unwrap_or(0)),
+            search: Search::clone(search),
         }),
         Query::History { instance, after, limit } => {
             Kind::History(Page { of: instance.as_str().to_owned(), beyond: *after, ..page(None, *limit) })
@@ -290,6 +307,11 @@ fn asked(wire: WireQuery) -> Read<Query> {
             Query::Instance { instance: instance_id(&name)?, with_values: whole }
         }
         Kind::Instances(asked) => instances(asked)?,
+        Kind::Search(WireSearch { page, search }) => Query::Search {
+            search: Box::new(search),
+            after: page.after.as_deref().map(instance_id).transpose()?,
+            limit: Some(page.limit()?).filter(|limit| *limit > 0),
+        },
         Kind::History(page) => {
             Query::History { instance: instance_id(&page.of)?, after: page.beyond, limit: page.limit()? }
         }

@@ -12,6 +12,7 @@ use engine::partition::feed::FeedStatus;
 use engine::partition::maintenance::{Cursors, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
+use engine::partition::search::Matches;
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
 use prost::Message;
@@ -30,7 +31,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -56,6 +57,8 @@ enum Kind {
     Instance(Found<WireInstance>),
     #[prost(message, tag = "3")]
     Instances(WireInstances),
+    #[prost(message, tag = "135")]
+    Search(WireMatches),
     #[prost(message, tag = "4")]
     History(Found<WireHistory>),
     #[prost(message, tag = "5")]
@@ -139,6 +142,14 @@ struct List<T: Wire> {
     items: Vec<T>,
 }
 
+#[derive(Clone, PartialEq, Message)]
+struct WireMatches {
+    #[prost(uint64, tag = "1")]
+    count: u64,
+    #[prost(message, required, tag = "2")]
+    page: WireInstances,
+}
+
 /// A list of nodes, with what holds for all of them.
 #[derive(Clone, PartialEq, Message)]
 struct WireNodes {
@@ -164,6 +175,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
         Ok(QueryResult::Instance(view)) => Kind::Instance(found(view.as_deref())),
         Ok(QueryResult::Instances(page)) => Kind::Instances(page.into()),
+        Ok(QueryResult::Search(Matches { count, page })) => Kind::Search(WireMatches { count: *count, page: page.into() }),
         Ok(QueryResult::History(page)) => Kind::History(found(page.as_ref())),
         Ok(QueryResult::Children(page)) => Kind::Children(List { items: page.clone() }),
         Ok(QueryResult::Finished(page)) => Kind::Finished(list(page)),
@@ -217,6 +229,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
             QueryResult::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
         }
         Kind::Instances(page) => QueryResult::Instances(page.read()?),
+        Kind::Search(found) => QueryResult::Search(Matches { count: found.count, page: found.page.read()? }),
         Kind::History(page) => QueryResult::History(page.found.map(HistoryPage::from)),
         Kind::Children(page) => QueryResult::Children(page.items),
         Kind::Finished(page) => QueryResult::Finished(all(page.items, WireFinished::read)?),

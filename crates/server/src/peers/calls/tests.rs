@@ -21,6 +21,7 @@ use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
+use engine::partition::search::{Matches, Search};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
     Child, Counts, EntitiesFilter, EntitiesKind, EntitiesPage, EntityView, Finished, HistoryPage,
@@ -238,6 +239,8 @@ fn questions() -> Vec<Query> {
         Query::Credentials,
         Query::Approvals,
         Query::Maintenance,
+        Query::Search { search: Box::new(Search::by_status(|_, _| true)), after: None, limit: None },
+        Query::Search { search: Box::default(), after: Some(instance("a")), limit: Some(7) },
         Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
         Query::Recoveries,
@@ -369,6 +372,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
+        QueryResult::Search(Matches { count: 7, page: InstancesPage { instances: Vec::new(), next: Some(instance("z")) } }),
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
@@ -453,6 +457,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Recoveries => 32,
         Query::Cursors => 33,
         Query::Parked(_) => 34,
+        Query::Search { .. } => 35,
     }
 }
 
@@ -493,6 +498,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Recoveries(_) => 30,
         QueryResult::Cursors(_) => 31,
         QueryResult::Parked(_) => 32,
+        QueryResult::Search(_) => 33,
     }
 }
 
@@ -504,7 +510,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 35);
+    assert_no_gap(questions().iter().map(variant_of_question), 36);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -512,7 +518,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 33);
+    assert_no_gap(answers().iter().map(variant_of_answer), 34);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

@@ -1,0 +1,129 @@
+//! The conditions of a search. The types are also their encoding between nodes.
+
+use crate::partition::StatusName;
+use crate::partition::command::Moment;
+use crate::partition::view::{InstanceView, InstancesFilter, Waiting};
+use crate::time::Timestamp;
+
+/// A half-open range of time. An absent bound does not restrict.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Period {
+    /// Inclusive.
+    #[prost(message, optional, tag = "1")]
+    pub from: Option<Moment>,
+    /// Exclusive.
+    #[prost(message, optional, tag = "2")]
+    pub before: Option<Moment>,
+}
+
+impl Period {
+    /// The range between two optional bounds.
+    pub fn new(from: Option<Timestamp>, before: Option<Timestamp>) -> Self {
+        Self { from: from.map(Into::into), before: before.map(Into::into) }
+    }
+
+    pub(super) fn contains(self, at: Timestamp) -> bool {
+        self.from.is_none_or(|from| at >= Timestamp::from(from))
+            && self.before.is_none_or(|before| at < Timestamp::from(before))
+    }
+}
+
+/// The conditions that an [`InstancesFilter`] lacks. The default matches everything.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Attributes {
+    /// Text anywhere in the id.
+    #[prost(string, tag = "1")]
+    pub id_contains: String,
+    /// Exact orchestration name.
+    #[prost(string, optional, tag = "2")]
+    pub name: Option<String>,
+    /// Exact version. Empty matches instances without one.
+    #[prost(string, optional, tag = "3")]
+    pub version: Option<String>,
+    /// Each is `key` or `key=value`, and all must match.
+    #[prost(string, repeated, tag = "4")]
+    pub tags: Vec<String>,
+    /// Text anywhere in the custom status.
+    #[prost(string, optional, tag = "5")]
+    pub custom_status: Option<String>,
+    /// Time of the last change.
+    #[prost(message, required, tag = "6")]
+    pub updated: Period,
+}
+
+/// Selects instances. Statuses are explicit, so the default matches nothing.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Search {
+    /// Wire numbers of the statuses that match an instance that is not stuck.
+    #[prost(int32, repeated, tag = "1")]
+    pub statuses: Vec<i32>,
+    /// The same for a stuck instance.
+    #[prost(int32, repeated, tag = "2")]
+    pub stuck_statuses: Vec<i32>,
+    /// Id prefix.
+    #[prost(string, tag = "3")]
+    pub prefix: String,
+    /// Creation time.
+    #[prost(message, required, tag = "4")]
+    pub created: Period,
+    /// The remaining conditions.
+    #[prost(message, required, tag = "5")]
+    pub attributes: Attributes,
+}
+
+impl Search {
+    /// Matches the instances for which `is_wanted(status, is_stuck)` holds.
+    pub fn by_status(is_wanted: impl Fn(StatusName, bool) -> bool) -> Self {
+        let select = |all: &[StatusName], is_stuck| -> Vec<i32> {
+            all.iter().filter(|status| is_wanted(**status, is_stuck)).map(|status| status.wire()).collect()
+        };
+        Self {
+            statuses: select(&StatusName::ALL, false),
+            stuck_statuses: select(&[StatusName::Pending, StatusName::Running], true),
+            ..Self::default()
+        }
+    }
+
+    /// A filter that selects at least the matches, and that every edition understands.
+    pub fn superset(&self) -> InstancesFilter {
+        let is_wanted = |status: &StatusName| {
+            self.statuses.contains(&status.wire()) || self.stuck_statuses.contains(&status.wire())
+        };
+        InstancesFilter {
+            statuses: StatusName::ALL.into_iter().filter(is_wanted).collect(),
+            created_from: self.created.from.map(Into::into),
+            created_to: self.created.before.map(Into::into),
+            prefix: self.prefix.clone(),
+        }
+    }
+
+    /// Checks all conditions against a view that includes its custom status.
+    pub fn matches(&self, view: &InstanceView) -> bool {
+        self.matches_row(view) && self.matches_custom_status(view.custom_status.as_deref())
+    }
+
+    /// Checks all conditions except the custom status, which is stored in another row.
+    pub fn matches_row(&self, view: &InstanceView) -> bool {
+        let Attributes { id_contains, name, version, tags, custom_status: _, updated } = &self.attributes;
+        let is_stuck = matches!(view.waiting, Waiting::Stuck { .. });
+        let statuses = if is_stuck { &self.stuck_statuses } else { &self.statuses };
+        statuses.contains(&view.status.wire())
+            && view.instance.as_str().starts_with(&self.prefix)
+            && view.instance.as_str().contains(id_contains)
+            && self.created.contains(view.created)
+            && updated.contains(view.updated)
+            && name.as_ref().is_none_or(|name| *name == view.name)
+            && version.as_deref().is_none_or(|version| version == view.version.as_deref().unwrap_or(""))
+            && tags.iter().all(|wanted| view.tags.iter().any(|(key, value)| is_tag(wanted, key, value)))
+    }
+
+    pub(super) fn matches_custom_status(&self, text: Option<&str>) -> bool {
+        let wanted = self.attributes.custom_status.as_deref();
+        wanted.is_none_or(|wanted| text.is_some_and(|text| text.contains(wanted)))
+    }
+}
+
+/// Compares without splitting `wanted`, because both keys and values may contain `=`.
+fn is_tag(wanted: &str, key: &str, value: &str) -> bool {
+    wanted.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.strip_prefix('=') == Some(value))
+}
