@@ -92,7 +92,7 @@ pub struct BulkRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub reason: Option<String>,
-    /// For terminate: the output of each instance, any JSON value.
+    /// For terminate: the output of each instance, any JSON value of at most 64 KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>)]
     pub output: Option<Box<RawValue>>,

@@ -26,6 +26,7 @@ const EXAMPLES: &[&str] = &[
     "outlast demo --once --nodes 3",
     r#"outlast instance start greet --id greet-1 --input '"world"'"#,
     "outlast instance list --status running,suspended",
+    "outlast instance count --name greet --tag tenant=a",
     "outlast instance show greet-1 -o json",
     "outlast instance history greet-1",
     r#"outlast instance raise greet-1 approval --data '{"approved": true}'"#,

@@ -288,7 +288,7 @@ pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
     }
 }
 
-fn parse_reason(body: Option<Reason>) -> Result<Option<String>, Problem> {
+pub(super) fn parse_reason(body: Option<Reason>) -> Result<Option<String>, Problem> {
     let reason = body.and_then(|body| body.reason);
     if reason.as_ref().is_some_and(|reason| reason.len() > engine::limits::NAME_BYTES_MAX) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason has more than 1,024 bytes"));

@@ -8,6 +8,7 @@ mod filter;
 pub(super) mod hubs;
 pub(super) mod instances;
 pub(super) mod node;
+mod search;
 #[cfg(test)]
 mod tests;
 
@@ -38,6 +39,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         instances::routes(),
         node::routes(),
         schedules::routes::routes(),
+        search::routes(),
         singletons::routes(),
         specification::routes(),
         upgrade::routes(),

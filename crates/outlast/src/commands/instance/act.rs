@@ -1,16 +1,17 @@
 //! Commands that change instances: `raise`, `suspend`, `resume`, `restart`, `rewind`, `terminate`, `purge`.
 //!
 //! All but `raise` take several ids, or `-` to read the output of `instance list -o ids`. The first failure
-//! stops the batch.
+//! stops the batch. With a filter instead of ids, `bulk` does the work.
 
+use api::{BulkAction, BulkRequest};
 use clap::Args;
 
+use super::bulk::Selection;
 use super::queue::Queue;
 use super::value;
 use crate::cli::Global;
 use crate::client::Client;
 use crate::commands::batch::{self, CHANGED, Outcome};
-use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -40,9 +41,8 @@ pub(crate) struct Suspension {
 /// Arguments of `outlast instance suspend`, `resume` and `rewind`.
 #[derive(Debug, Args)]
 pub(crate) struct Targets {
-    /// Instance ids, or - to read them from standard input
-    #[arg(required = true)]
-    ids: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// Reason to record in the history
     #[arg(long)]
     reason: Option<String>,
@@ -62,19 +62,15 @@ pub(crate) struct Rewind {
 /// Arguments of `outlast instance restart`.
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
-    /// Instance ids, or - to read them from standard input
-    #[arg(required = true)]
-    ids: Vec<String>,
     #[command(flatten)]
-    consent: Consent,
+    selection: Selection,
 }
 
 /// Arguments of `outlast instance terminate`.
 #[derive(Debug, Args)]
 pub(crate) struct Terminate {
-    /// Instance ids, or - to read them from standard input
-    #[arg(required = true)]
-    ids: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// Output to record: JSON or @FILE
     #[arg(long, value_name = "JSON")]
     result: Option<String>,
@@ -83,23 +79,18 @@ pub(crate) struct Terminate {
     not_recursive: bool,
     #[command(flatten)]
     queue: Queue,
-    #[command(flatten)]
-    consent: Consent,
 }
 
 /// Arguments of `outlast instance purge`.
 #[derive(Debug, Args)]
 pub(crate) struct Purge {
-    /// Instance ids, or - to read them from standard input
-    #[arg(required = true)]
-    ids: Vec<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// Also purge sub-orchestrations
     #[arg(long)]
     recursive: bool,
     #[command(flatten)]
     queue: Queue,
-    #[command(flatten)]
-    consent: Consent,
 }
 
 const PURGED: &[Column<Outcome<api::Purged>>] = &[
@@ -118,12 +109,20 @@ impl Raise {
 
 impl Suspension {
     pub(super) async fn suspend(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Suspend, reason: self.targets.reason, ..Default::default() };
+            return self.targets.selection.apply(request, global).await;
+        }
         let reason = api::Reason { reason: self.targets.reason };
         let suspend = async |id: &str| self.queue.apply(api::suspend_instance(&global.hub, id, &reason));
-        batch::each(&batch::ids(self.targets.ids)?, suspend, "instances", CHANGED, global).await
+        batch::each(&batch::ids(self.targets.selection.ids)?, suspend, "instances", CHANGED, global).await
     }
 
     pub(super) async fn resume(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
+            return self.targets.selection.apply(request, global).await;
+        }
         let (client, reason) = (Client::of(global), api::Reason { reason: self.targets.reason });
         let resume = async |id: &str| {
             if !global.quiet
@@ -133,7 +132,7 @@ impl Suspension {
             }
             self.queue.apply(api::resume_instance(&global.hub, id, &reason))
         };
-        batch::each(&batch::ids(self.targets.ids)?, resume, "instances", CHANGED, global).await
+        batch::each(&batch::ids(self.targets.selection.ids)?, resume, "instances", CHANGED, global).await
     }
 }
 
@@ -145,17 +144,25 @@ async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
 
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            let request = BulkRequest { action: BulkAction::Rewind, reason: self.targets.reason, all_failures: Some(self.all_failures), ..Default::default() };
+            return self.targets.selection.apply(request, global).await;
+        }
         let query = api::RewindQuery { all_failures: self.all_failures };
         let reason = api::Reason { reason: self.targets.reason };
         let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
-        batch::each(&batch::ids(self.targets.ids)?, rewind, "instances", CHANGED, global).await
+        batch::each(&batch::ids(self.targets.selection.ids)?, rewind, "instances", CHANGED, global).await
     }
 }
 
 impl Restart {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let ids = batch::ids(self.ids)?;
-        self.consent.check(&format!("restart {}, discarding history and output", named(&ids)))?;
+        if self.selection.is_filter() {
+            let request = BulkRequest { action: BulkAction::Restart, ..Default::default() };
+            return self.selection.apply(request, global).await;
+        }
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("restart {}, discarding history and output", named(&ids)))?;
         let restart = async |id: &str| api::restart_instance(&global.hub, id).or_queue(false);
         batch::each(&ids, restart, "instances", CHANGED, global).await
     }
@@ -164,9 +171,13 @@ impl Restart {
 impl Terminate {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let output = self.result.as_deref().map(value).transpose()?;
+        if self.selection.is_filter() {
+            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Terminate, output, recursive: Some(!self.not_recursive), ..Default::default() };
+            return self.selection.apply(request, global).await;
+        }
         let body = api::Termination { output, recursive: Some(!self.not_recursive) };
-        let ids = batch::ids(self.ids)?;
-        self.consent.check(&format!("terminate {}", named(&ids)))?;
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("terminate {}", named(&ids)))?;
         let terminate = async |id: &str| self.queue.apply(api::terminate_instance(&global.hub, id, &body));
         batch::each(&ids, terminate, "instances", CHANGED, global).await
     }
@@ -174,9 +185,13 @@ impl Terminate {
 
 impl Purge {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.selection.is_filter() {
+            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Purge, recursive: Some(self.recursive), ..Default::default() };
+            return self.selection.apply(request, global).await;
+        }
         let query = api::PurgeQuery { recursive: self.recursive };
-        let ids = batch::ids(self.ids)?;
-        self.consent.check(&format!("purge {}", named(&ids)))?;
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("purge {}", named(&ids)))?;
         let purge = async |id: &str| self.queue.apply(api::purge_instance(&global.hub, id, &query));
         batch::each(&ids, purge, "instances", PURGED, global).await
     }

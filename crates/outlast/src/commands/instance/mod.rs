@@ -4,6 +4,8 @@
 //! writing without a leader.
 
 mod act;
+mod bulk;
+mod filter;
 pub(super) mod local;
 pub(super) mod queue;
 mod read;
@@ -25,6 +27,8 @@ pub(crate) enum Instance {
     Start(start::Start),
     /// List the instances of the task hub
     List(read::List),
+    /// Count the instances that match a filter
+    Count(read::Count),
     /// Show an instance with its input and output
     Show {
         /// Instance id
@@ -61,6 +65,7 @@ impl Instance {
         match self {
             Self::Start(start) => start.run(global).await,
             Self::List(list) => list.run(global).await,
+            Self::Count(count) => count.run(global).await,
             Self::Show { id, local } => read::show(&id, local, global).await,
             Self::History(history) => history.run(global).await,
             Self::Wait(wait) => wait.run(global).await,

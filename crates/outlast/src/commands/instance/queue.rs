@@ -4,6 +4,8 @@
 
 use clap::Args;
 
+use crate::failed::Failed;
+
 /// Options of commands whose writes can be queued.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct Queue {
@@ -13,6 +15,15 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    /// A search needs the partition leaders, so an action by filter cannot be queued.
+    pub(super) fn reject_for_filter(self) -> Result<(), Failed> {
+        if self.queue_when_unreachable {
+            return Err(Failed::usage("--queue-when-unreachable needs instance ids, not a filter")
+                .next("pipe `outlast instance list --local --all -o ids` with the filter into this command"));
+        }
+        Ok(())
+    }
+
     pub(crate) fn apply<T>(self, request: api::Request<T>) -> api::Request<api::MaybeQueued<T>> {
         request.or_queue(self.queue_when_unreachable)
     }

@@ -1,13 +1,13 @@
-//! Commands that read instances: `list`, `show`, `history`, `wait`.
+//! Commands that read instances: `list`, `count`, `show`, `history`, `wait`.
 //!
 //! Lists are fetched page by page up to `--limit`.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use server::observe::codes;
 
+use super::filter::Filter;
 use super::local::{Local, hint_age};
 use crate::cli::{Global, duration};
 use crate::client::Client;
@@ -88,19 +88,8 @@ fn failure(failure: &api::Failure) -> String {
 /// Arguments of `outlast instance list`.
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// Only these statuses, comma-separated: pending, running, suspended, completed, failed, terminated,
-    /// stuck
-    #[arg(long, value_delimiter = ',', value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
-    status: Vec<String>,
-    /// Only ids with this prefix
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-    prefix: Option<String>,
-    /// Only instances created at or after this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
-    created_from: Option<String>,
-    /// Only instances created before this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
-    created_before: Option<String>,
+    #[command(flatten)]
+    filter: Filter,
     /// Include inputs and outputs
     #[arg(long)]
     values: bool,
@@ -116,16 +105,42 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { status, prefix, created_from, created_before, values, limit, all, local } = self;
-        let status = (!status.is_empty()).then(|| status.join(","));
-        let filter =
-            api::InstanceQuery { status, prefix, created_from, created_before, values, ..Default::default() };
+        let Self { filter, values, limit, all, local } = self;
+        let filter = api::InstanceQuery { values, ..filter.into() };
         let request = |api::PageQuery { limit, cursor }| {
             let query = api::InstanceQuery { limit, cursor, ..filter.clone() };
             local.apply(api::list_instances(&global.hub, &query))
         };
         let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
         output::show_rows(&list, &columns(values), global)
+    }
+}
+
+/// Arguments of `outlast instance count`.
+#[derive(Debug, Args)]
+pub(crate) struct Count {
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    local: Local,
+}
+
+impl Count {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        const FIELDS: &[Column<api::InstanceCount>] = &[column("COUNT", |it, _| cell::plain(&it.count))];
+        let (client, mut query) = (Client::of(global), api::InstanceQuery::from(self.filter));
+        let mut total = api::InstanceCount { schema: api::SCHEMA, ..Default::default() };
+        loop {
+            let part = client.send(self.local.apply(api::count_instances(&global.hub, &query))).await?.value;
+            total.count += part.count;
+            total.as_of = total.as_of.into_iter().chain(part.as_of).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
+            query.cursor = part.next;
+            if query.cursor.is_none() {
+                hint_age(total.as_of.as_ref(), global);
+                return output::show(&output::Document::new(total), FIELDS, global);
+            }
+            global.hint(&format!("counted {} so far", total.count));
+        }
     }
 }
 
