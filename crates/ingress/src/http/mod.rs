@@ -15,6 +15,7 @@ mod extract;
 mod feed;
 mod functions;
 mod guard;
+mod id_parameter;
 mod leases;
 mod listing;
 mod node;
@@ -179,5 +180,6 @@ pub fn router(
     // Layers run after routing, so rewriting the path needs an outer router.
     Router::new()
         .fallback_service(routed)
+        .layer(axum::middleware::map_request(id_parameter::move_into_path))
         .layer(axum::middleware::map_request(functions::spelling::as_routed))
 }

@@ -4,7 +4,7 @@
 
 use api::{
     History, Instance, InstanceList, InstanceQuery, NewInstance, PageQuery, SCHEMA, StartedInstance, Status,
-    WaitQuery, WriteQueued, percent_encode,
+    WaitQuery, WriteQueued,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -28,7 +28,7 @@ use crate::http::problem::Problem;
 use crate::http::queued::WhenUnreachable;
 use crate::http::route_table::{Route, declare_routes};
 use crate::http::stale_reads::{AgeMax, ReadMode};
-use crate::http::{App, cursor};
+use crate::http::{App, cursor, id_parameter};
 use crate::request_id;
 
 /// Largest `timeout` that parses.
@@ -71,7 +71,7 @@ async fn start(
     if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id));
     }
-    let place = format!("/api/v1/hubs/{hub}/instances/{}", percent_encode(id.as_str()));
+    let place = id_parameter::instance_url(&hub, id.as_str());
     let body = StartedInstance { schema: SCHEMA, id: id.as_str().to_owned(), created: true };
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(body)).into_response())
 }
@@ -144,6 +144,9 @@ async fn list(
 }
 
 /// Returns an instance with its input, output and custom status.
+///
+/// For an ID that does not survive in a path, such as `..`, every instance route accepts `-` in its place and the
+/// ID in the query: `/instances/-?id=..`.
 #[utoipa::path(
     get, path = "/api/v1/hubs/{hub}/instances/{id}",
     tag = "instances", operation_id = "showInstance",
