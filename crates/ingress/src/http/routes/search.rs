@@ -36,7 +36,7 @@ const OUTPUT_BYTES_MAX: usize = 64 << 10;
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
         count => Need::Hub(Action::Read),
-        act => Need::HubOr(Action::Write, Action::Purge),
+        act => Need::Hub(Action::Write),
     }
 }
 
@@ -89,7 +89,7 @@ async fn act(
     let BulkRequest { action, dry_run, .. } = request;
     app.allow(if action == BulkAction::Purge { Action::Purge } else { Action::Write }, Resource::Hub(&hub))?;
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let operation = Operation::parse(&app, request)?;
+    let operation = Operation::parse(request)?;
     if head.headers.contains_key("outlast-when-unreachable") {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "a bulk action cannot be queued"));
     }
@@ -97,7 +97,10 @@ async fn act(
         let detail = format!("to {action} by filter, preview with dry_run, then pass its created_before");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
-    let name = format!("{action} in {hub}, dry run {dry_run}: {filter:?}");
+    let hub = app.node()?.known_hub(&hub).await?;
+    // Only the first request is audited and approved, so a cursor is bound to the operation with the hub's key.
+    let name = format!("{action} by {}: {dry_run} {} {filter:?}", app.caller()?.name(), operation.recursive);
+    let name = blake3::keyed_hash(&blake3::derive_key("outlast bulk cursor", hub.key()), name.as_bytes()).to_string();
     let position = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     // The cursor carries the cutoff of the first request.
     let (now, after) = match position.as_deref().and_then(|position| position.split_once(' ')) {
@@ -107,18 +110,24 @@ async fn act(
     let cutoff = filter.created_before.map_or(now, |given| given.min(now));
     let search = Filter { created_before: Some(cutoff), ..filter }.search(Some(action));
     let (is_first, from) = (after.is_none(), cursor::list_place(after, InstanceId::parse)?);
-    let hub = app.node()?.known_hub(&hub).await?;
     let (result, next) = if dry_run {
         let (matched, next) = lists::count(&hub, &search, from).await?;
         (BulkResult { matched, ..BulkResult::default() }, next)
     } else {
         if is_first {
-            let query = head.uri.query().unwrap_or_default().to_owned();
-            app.note(&format!("{action}-instances"), hub.name(), query).await?;
+            // The verb `purge` is subject to two-person approval.
+            let with = if operation.recursive { ", with sub-orchestrations" } else { "" };
+            let detail = format!("begun{with}: {}", head.uri.query().unwrap_or_default());
+            app.note(action.as_str(), hub.name(), detail).await?;
         }
         let page = lists::search(&hub, &search, Detail::Bare, from, limit).await?;
         let matches = page.items.into_iter().map(|(_, view)| view).collect();
-        (operation.apply(&app, &hub, matches).await?, page.next)
+        let result = operation.apply(&app, &hub, matches).await?;
+        if action == BulkAction::Purge && page.next.is_none() {
+            let detail = format!("the matches created before {} were purged", time(cutoff));
+            app.note("purged", hub.name(), detail).await.map_err(Problem::after_change)?;
+        }
+        (result, page.next)
     };
     let created_before = time(cutoff);
     let next = next.map(|it| cursor::write(&name, &format!("{created_before} {}", cursor::list_text(it))));
@@ -130,13 +139,13 @@ struct Operation {
     action: BulkAction,
     reason: Option<String>,
     output: Option<String>,
-    recursive: Option<bool>,
-    all_failures: bool,
-    caller: String,
+    /// Includes sub-orchestrations.
+    recursive: bool,
+    all_failures: Option<bool>,
 }
 
 impl Operation {
-    fn parse(app: &App, request: BulkRequest) -> Result<Self, Problem> {
+    fn parse(request: BulkRequest) -> Result<Self, Problem> {
         let output = parse_value("output", request.output)?;
         if let Some(bytes) = output.as_ref().map(String::len).filter(|bytes| *bytes > OUTPUT_BYTES_MAX) {
             let detail = format!("output has {bytes} bytes; the limit for a bulk action is {OUTPUT_BYTES_MAX}");
@@ -146,20 +155,19 @@ impl Operation {
             action: request.action,
             reason: parse_reason(Some(Reason { reason: request.reason }))?,
             output,
-            recursive: request.recursive,
-            all_failures: request.all_failures.unwrap_or(false),
-            caller: app.caller()?.name().to_owned(),
+            recursive: request.recursive.unwrap_or(request.action == BulkAction::Terminate),
+            all_failures: request.all_failures,
         })
     }
 
     fn command(&self, app: &App, view: &InstanceView) -> Command {
         let (instance, request, reason) = (view.instance.to_string(), None, self.reason.clone());
-        let recursive = self.recursive.unwrap_or(self.action == BulkAction::Terminate);
+        let recursive = self.recursive;
         match self.action {
             BulkAction::Suspend => Command::Suspend(Suspend { instance, request, reason }),
             BulkAction::Resume => Command::Resume(Resume { instance, request, reason }),
             BulkAction::Terminate => Command::Terminate(Terminate { instance, request, output: self.output.clone(), recursive }),
-            BulkAction::Rewind => Command::Rewind(Rewind { instance, request, reason, all_failures: self.all_failures }),
+            BulkAction::Rewind => Command::Rewind(Rewind { instance, request, reason, all_failures: self.all_failures == Some(true) }),
             BulkAction::Restart => Command::Restart(Restart { instance, request, execution: app.backend.fresh_id() }),
             BulkAction::Purge => {
                 // Spares an instance that has reused the ID or changed its status since the search.
@@ -168,7 +176,8 @@ impl Operation {
                     created_to: Some(view.created.plus(Duration::from_nanos(1)).into()),
                     ..PurgeFilter::default()
                 });
-                Command::Purge(Purge { instance, request, recursive, only, caller: self.caller.clone() })
+                // The audit log names the caller. Purge records here would displace those of purges by ID.
+                Command::Purge(Purge { instance, request, recursive, only, caller: String::new() })
             }
         }
     }

@@ -95,6 +95,9 @@ async fn apply(
     loop {
         let part = match client.send(api::act_on_instances(&global.hub, &query, request)).await {
             Ok(part) => part.value,
+            Err(failed) if failed.exit() == Exit::RefusedForSafety => {
+                return Err(failed.next(format!("have a second person run `outlast approval approve`, then {resume}")));
+            }
             Err(failed) if total.changed == 0 && failed.exit() != Exit::OutcomeUnknown => return Err(failed),
             Err(failed) => {
                 let done = format!("at least {} of {expected} instances were changed", total.changed);
