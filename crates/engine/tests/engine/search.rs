@@ -105,4 +105,8 @@ fn pages_and_counts_cover_exactly_the_matches() {
     let [listing, counting] = check(machine, &terminated, |n| n % 50 == 0);
     assert!(listing < 1_000, "the status index avoids a scan, but {listing} rows were read");
     assert_eq!(counting, 0, "counters answer a count by status");
+    let mut recent = terminated;
+    recent.attributes.updated = Period::new(Some(time(17_000)), Some(time(17_500)));
+    let [_, counting] = check(machine, &recent, |n| n % 50 == 0 && (17_000..17_500).contains(n));
+    assert_eq!(counting, 10, "the index of end times answers this count");
 }

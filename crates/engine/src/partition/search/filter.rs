@@ -46,7 +46,7 @@ pub struct Attributes {
     /// Text anywhere in the custom status.
     #[prost(string, optional, tag = "5")]
     pub custom_status: Option<String>,
-    /// Time of the last change.
+    /// End time of a finished instance, otherwise the time of the last change.
     #[prost(message, required, tag = "6")]
     pub updated: Period,
 }
@@ -111,7 +111,7 @@ impl Search {
             && view.instance.as_str().starts_with(&self.prefix)
             && view.instance.as_str().contains(id_contains)
             && self.created.contains(view.created)
-            && updated.contains(view.updated)
+            && updated.contains(view.completed.unwrap_or(view.updated))
             && name.as_ref().is_none_or(|name| *name == view.name)
             && version.as_deref().is_none_or(|version| version == view.version.as_deref().unwrap_or(""))
             && tags.iter().all(|wanted| view.tags.iter().any(|(key, value)| is_tag(wanted, key, value)))

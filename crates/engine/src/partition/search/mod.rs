@@ -13,6 +13,7 @@ use prost::Message;
 pub use self::filter::{Attributes, Period, Search};
 use super::command::Moment;
 use super::listing::PAGE_BYTES;
+use super::state::finished::FinishedRow;
 use super::state::instances::Instance;
 use super::state::keys;
 use super::state::listed::Listed;
@@ -61,9 +62,14 @@ pub fn run<S: Store>(
     let mut found = Matches { count: 0, page: InstancesPage { instances: Vec::new(), next: None } };
     let statuses = search.superset().statuses;
     let with_status: u64 = statuses.iter().filter_map(|status| counts.by_status.get(status)).sum();
-    let is_status_only = *search == Search::by_status(|status, _| statuses.contains(&status));
-    if with_status == 0 || (is_status_only && limit.is_none() && after.is_none()) {
-        return Ok(Matches { count: with_status, ..found });
+    if with_status == 0 {
+        return Ok(found);
+    }
+    if limit.is_none()
+        && after.is_none()
+        && let Some(count) = count_without_scan(store, search, with_status)?
+    {
+        return Ok(Matches { count, ..found });
     }
     let mut scan = Scan { store, search, lists: sparse_lists(search, counts), texts: texts(search), work: 0 };
     let (mut after, mut bytes) = (after.map(keys::instance), 0);
@@ -90,6 +96,32 @@ pub fn run<S: Store>(
         }
         after = batch.pop().map(|(key, _)| key);
     }
+}
+
+/// Answers a count by status from the counters, and one by status and end time from the index of end times.
+fn count_without_scan<S: Store>(store: &mut S, search: &Search, with_status: u64) -> Result<Option<u64>, S::Error> {
+    let (statuses, updated) = (search.superset().statuses, search.attributes.updated);
+    let mut simple = Search::by_status(|status, _| statuses.contains(&status));
+    if *search == simple {
+        return Ok(Some(with_status));
+    }
+    simple.attributes.updated = updated;
+    if *search != simple || !statuses.iter().all(|status| status.is_terminal()) {
+        return Ok(None);
+    }
+    let all = Range::all(KeyBuilder::room(keys::FINISHED), WORK_MAX);
+    let key = |at: Moment| KeyBuilder::room(keys::FINISHED).time(at.into()).key();
+    let (from, to) = (updated.from.map_or(all.from, key), updated.before.map_or(all.to, key));
+    let rows = store.scan(&Range { from, to, limit: WORK_MAX })?;
+    if rows.len() == WORK_MAX {
+        return Ok(None);
+    }
+    let mut count = 0;
+    for (key, row) in rows {
+        let row = FinishedRow::decode(row).map_err(|error| corrupt(&key, &error))?;
+        count += u64::from(search.statuses.contains(&row.status));
+    }
+    Ok(Some(count))
 }
 
 /// The lists of the status index that hold all matches, if following them is cheaper than a scan.
@@ -171,7 +203,8 @@ impl<S: Store> Scan<'_, S> {
 
     /// A cheap test of an encoded row that never rejects a match.
     fn may_match(&self, row: &[u8]) -> bool {
-        let (created, updated) = (self.search.created, self.search.attributes.updated);
+        // A row can be updated after its instance has finished, so only the lower bound applies here.
+        let (created, updated) = (self.search.created, Period { before: None, ..self.search.attributes.updated });
         let is_within = |it: Times| created.contains(it.created.into()) && updated.contains(it.updated.into());
         self.texts.iter().all(|text| contains(row, text))
             && ([created, updated] == [Period::default(); 2] || Times::decode(row).ok().is_none_or(is_within))
