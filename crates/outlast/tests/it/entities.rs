@@ -16,6 +16,7 @@ scenarios!(with_kills python "entities.py", every_scenario_has_a_test:
     a_signals_trace_context_comes_with_the_older_form_alone,
     calls_answer_and_failures_are_told_and_taken_back,
     orchestrations_signal_entities,
+    ids_derived_from_the_longest_id_are_legal,
     entities_signal_others_and_start_orchestrations,
     a_scheduled_signal_is_nowhere_before_its_time,
     an_entity_without_a_state_does_not_exist,

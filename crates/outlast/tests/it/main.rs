@@ -34,6 +34,7 @@ mod samples;
 mod scenarios;
 mod schedules;
 mod scratch;
+mod search;
 mod seeds;
 mod server;
 mod sites;

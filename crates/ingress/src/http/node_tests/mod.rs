@@ -89,6 +89,30 @@ async fn a_started_instance_is_shown_listed_counted_held_ended_and_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bulk_action_continues_by_cursor_and_spares_instances_newer_than_its_preview() {
+    let server = Server::start(config(), platform(&SimDisk::new(3))).await.expect("it starts");
+    let client = Client(server.http()[0]);
+    client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
+    let post = async |path: &str, body| client.call("POST", &format!("/api/v1/hubs/orders/{path}"), Some(body)).await;
+    for _ in 0..3 {
+        post("instances", json!({"name": "Order"})).await;
+    }
+    let (_, preview) = post("instance-actions", json!({"action": "suspend", "dry_run": true})).await;
+    assert_eq!(preview["matched"], 3, "{preview}");
+    post("instances", json!({"name": "Order", "id": ".."})).await;
+    assert_eq!(post("instance-actions", json!({"action": "suspend"})).await.0, 409);
+
+    let path = format!("instance-actions?limit=2&created_before={}", preview["created_before"].as_str().unwrap());
+    let (_, first) = post(&path, json!({"action": "suspend"})).await;
+    let path = format!("{path}&cursor={}", first["next"].as_str().unwrap());
+    assert_eq!(post(&path, json!({"action": "purge"})).await.1["code"], codes::CURSOR_INVALID.id);
+    let (_, second) = post(&path, json!({"action": "suspend"})).await;
+    assert!(first["changed"] == 2 && second["changed"] == 1 && second["next"].is_null(), "{first} {second}");
+    assert_eq!(post("instances/-/suspend?id=..", json!({})).await.1["changed"], true);
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_repeated_after_a_restart_starts_nothing_new() {
     let disk = SimDisk::new(2);
     let body = || Some(json!({"name": "Order", "id": "once"}));

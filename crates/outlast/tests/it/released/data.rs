@@ -225,3 +225,23 @@ fn a_hold_keeps_the_released_cluster_version_until_it_is_finalized() {
         nodes.servers[0].ask_until(&["upgrade", "status"], |it| it["version"] == status["supported"]);
     }
 }
+
+#[test]
+fn search_covers_released_data_before_and_after_the_cluster_version_rises() {
+    let mut nodes = unpack(1, "edition-4-one-node.tar.gz");
+    nodes.is_held = true;
+    nodes.start();
+    let server = &nodes.servers[0];
+    let _worker = crate::search::populate(server);
+    let long_id = format!("@counter@{}", "x".repeat(100));
+    let check = |is_upgraded: bool| {
+        server.ask_until(&["upgrade", "status"], |it| (it["version"] != 4) == is_upgraded && !it.is_null());
+        crate::search::assert_filters(server, "");
+        assert_eq!(nodes.query("instance count --name order")["count"], 6);
+        let mut signal = server.outlast(&["entity", "signal", &long_id, "add"]);
+        assert_eq!(signal.ended().success(), is_upgraded, "{}", signal.so_far());
+    };
+    check(false);
+    nodes.query("upgrade finalize --yes");
+    check(true);
+}

@@ -159,6 +159,29 @@ def orchestrations_signal_entities(server):
 
 
 @scenario
+def ids_derived_from_the_longest_id_are_legal(server):
+    def nested(ctx: task.OrchestrationContext, depth):
+        if depth:
+            return (yield ctx.call_sub_orchestrator(nested, input=depth - 1))
+        own = entity("launcher", ctx.instance_id)
+        with (yield ctx.lock_entities([own])):
+            return (yield ctx.call_entity(own, "launch"))
+
+    def launcher(ctx: EntityContext, _):
+        return ctx.schedule_new_orchestration("launched", instance_id=f"{ctx.entity_id.key}-run")
+
+    def launched(ctx: task.OrchestrationContext, _):
+        return ctx.instance_id
+
+    root = "ü" * 100
+    with working(server, nested, launched, entities=[launcher]):
+        derived = server.output(server.start(nested, input=3, instance_id=root))
+        assert derived == f"{root}:0001:0001:0001-run", derived
+        eventually("its start", lambda: server.client.get_orchestration_state(derived) is not None, True)
+        assert server.output(derived) == derived
+
+
+@scenario
 def entities_signal_others_and_start_orchestrations(server):
     def chain(ctx: EntityContext, left):
         ctx.set_state(left)

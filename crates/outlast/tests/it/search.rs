@@ -1,0 +1,127 @@
+//! Search, counts and bulk actions, through a node that leads no partition.
+
+use outlast_sdk::{Context, Failure, Running, Worker, orchestration};
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::cluster::Cluster;
+use crate::server::Server;
+
+const USAGE: i32 = 2;
+const NOT_CONFIRMED: i32 = 5;
+
+#[orchestration]
+async fn invoice(ctx: Context, step: String) -> Result<u32, Failure> {
+    ctx.set_custom_status(&step);
+    if step == "declined" { Err(Failure::new("Declined", "no funds")) } else { ctx.wait_event::<u32>("go").await }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    ["instance"].into_iter().chain(line.split_whitespace()).collect()
+}
+
+fn ask(server: &Server, line: &str) -> Value {
+    server.ask_until(&words(line), |answer| !answer.is_null())
+}
+
+fn await_count(server: &Server, filter: &str, count: u32) {
+    server.ask_until(&words(&format!("count {filter}")), |it| it["count"] == count);
+}
+
+/// Starts the instances that [`assert_filters`] expects, and returns their worker.
+pub(crate) fn populate(server: &Server) -> (Running, Runtime) {
+    let runtime = Runtime::new().expect("a runtime starts");
+    let worker = runtime.block_on(async { Worker::new(server.grpc()).orchestration(invoice).start() });
+    for line in [
+        r#"start invoice --id .. --input "packing" --tag tenant=a --tag city=Paris,FR"#,
+        r#"start invoice --id a/b --input "shipping" --tag tenant=a"#,
+        r#"start invoice --id unpaid --input "declined" --tag tenant=ab"#,
+        "start refund --id refund-1 --orchestration-version 2 --tag tenant=b",
+    ] {
+        ask(server, line);
+    }
+    await_count(server, "--name invoice --status running,failed", 3);
+    (worker.expect("the address is valid"), runtime)
+}
+
+/// Checks the list and the count of each filter.
+pub(crate) fn assert_filters(server: &Server, options: &str) {
+    for (filter, expected) in [
+        ("--name invoice", ".. a/b unpaid"),
+        ("--name invoice --status failed", "unpaid"),
+        ("--version 2", "refund-1"),
+        ("--unversioned --tag tenant", ".. a/b unpaid"),
+        ("--tag tenant=a", ".. a/b"),
+        ("--tag tenant=a --tag city=Paris,FR", ".."),
+        ("--custom-status ship", "a/b"),
+        ("--id-contains fund", "refund-1"),
+        ("--name refund --updated-from 2020-01-01T00:00:00Z", "refund-1"),
+        ("--updated-before 2020-01-01T00:00:00Z", ""),
+    ] {
+        let list = ask(server, &format!("list {filter} {options}"));
+        let instances = list["instances"].as_array().expect("the list has instances");
+        let mut ids = Vec::from_iter(instances.iter().filter_map(|it| it["id"].as_str()));
+        ids.sort_unstable();
+        assert_eq!(ids.join(" "), expected, "{filter}");
+        assert_eq!(ask(server, &format!("count {filter} {options}"))["count"], ids.len(), "{filter}");
+    }
+}
+
+fn assert_bulk_actions(server: &Server) {
+    let totals = |line: &str| {
+        let result = ask(server, line);
+        format!("{} of {}", result["changed"], result["matched"])
+    };
+    for line in ["purge --yes", "purge unpaid --dry-run --yes", "purge unpaid --name other --yes"] {
+        server.outlast(&words(line)).failed_with(USAGE);
+    }
+    let refusal = server.outlast(&words("suspend --name invoice")).failed_with(NOT_CONFIRMED);
+    assert!(refusal.contains("suspend 2 instances"), "{refusal}");
+    assert_eq!(totals("suspend --name invoice --dry-run"), "0 of 2");
+    assert_eq!(totals("suspend --name invoice --yes"), "2 of 2");
+    assert_eq!(totals("resume --tag tenant --yes"), "2 of 2");
+    assert_eq!(totals("rewind --tag tenant --yes"), "1 of 1");
+    await_count(server, "--status failed", 1);
+
+    let preview = ask(server, "restart --name invoice --dry-run");
+    let cutoff = preview["created_before"].as_str().expect("a preview has a cutoff");
+    for expected in ["1 of 1", "0 of 0"] {
+        assert_eq!(totals(&format!("restart --name invoice --created-before {cutoff} --yes")), expected);
+        await_count(server, "--status failed", 1);
+    }
+
+    ask(server, "start mistake");
+    assert_eq!(totals("purge --name mistake --yes"), "0 of 0");
+    assert_eq!(totals("terminate --name mistake --yes"), "1 of 1");
+    await_count(server, "--status terminated", 1);
+    assert_eq!(totals("purge --name mistake --yes"), "1 of 1");
+    assert!(server.ask(&["audit", "list"]).to_string().contains("name=mistake"));
+}
+
+#[test]
+fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
+    let mut cluster = Cluster::of_three_with(&[]);
+    cluster.move_leaders("n1");
+    let server = cluster.nodes[2].server();
+    let worker = populate(server);
+    assert_filters(server, "");
+    for (path, expected) in [
+        ("-?id=..", r#""id":"..""#),
+        ("a%2Fb", r#""id":"a/b""#),
+        ("-/history?limit=5&id=a/b", "shipping"),
+        ("-?id=..&id=unpaid", "id must be given once"),
+    ] {
+        let response = server.get(&format!("/api/v1/hubs/default/instances/{path}"));
+        assert!(response.contains(expected), "{path}: {response}");
+    }
+    assert_bulk_actions(server);
+    await_count(server, "--local", 4);
+    await_count(server, "--local --status running,failed", 3);
+    drop(worker);
+
+    cluster.kill(0);
+    cluster.kill(1);
+    let survivor = cluster.nodes[2].server();
+    assert_filters(survivor, "--local");
+    assert!(ask(survivor, "count --local")["as_of"].is_object());
+}
