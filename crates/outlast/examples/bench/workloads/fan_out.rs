@@ -50,3 +50,23 @@ pub(crate) async fn run(server: Server, protocol: Protocol) -> anyhow::Result<St
         f64::from(RUNS) / cpu.as_secs_f64()
     ))
 }
+
+/// Runs a fan-out of `OUTLAST_BENCH_WIDTH` (100,000) to its end, after one a tenth as wide for comparison.
+pub(crate) async fn wide(server: Server) -> anyhow::Result<String> {
+    let widest: u32 = std::env::var("OUTLAST_BENCH_WIDTH").map_or(Ok(100_000), |text| text.parse())?;
+    let client = Client::new(&server.grpc)?;
+    let worker = worker(&server, Protocol::Batched).orchestration(fan_out).activity(double);
+    let worker = worker.activities_max(1_000).start()?;
+    let mut results = Vec::new();
+    for width in [widest.div_ceil(10), widest] {
+        let (before, turns) = (server.used()?, server.counter(TURNS)?);
+        let started = client.start(fan_out, width).await?;
+        let status = client.wait(started.id(), 10 * super::WAIT).await?.status;
+        anyhow::ensure!(status == outlast_sdk::Status::Completed, "a fan-out of {width} ended as {status:?}");
+        let (after, turns) = (server.used()?, server.counter(TURNS)? - turns);
+        let (cpu, memory) = ((after.cpu - before.cpu) / width.max(1), after.resident_bytes >> 20);
+        results.push(format!("{width}: {cpu:.1?} of server CPU per activity, {turns} turns, RSS {memory} MiB"));
+    }
+    worker.stop().await;
+    Ok(results.join(" · "))
+}

@@ -18,6 +18,7 @@ mod long;
 mod machine;
 mod payloads;
 mod replace;
+mod search;
 mod timers;
 mod waiting;
 
@@ -31,7 +32,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 25] = [
+pub(crate) const NAMES: [&str; 27] = [
     "machine",
     "idle",
     "latency",
@@ -53,7 +54,9 @@ pub(crate) const NAMES: [&str; 25] = [
     "replace_node",
     "long",
     "waiting",
+    "fan_out_wide",
     "lists",
+    "search",
     "backup",
     "restore",
     "restore_scale",
@@ -100,6 +103,8 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "hello_batched" => hello::run(server, Protocol::Batched).await,
         "long" => long::run(server).await,
         "waiting" => waiting::run(server).await,
+        "fan_out_wide" => fan_out::wide(server).await,
+        "search" => search::run(server).await,
         "lists" => lists::run(server).await,
         other => anyhow::bail!("no benchmark is named {other}; there are {}", NAMES.join(", ")),
     }
