@@ -48,7 +48,8 @@ pub struct InstanceId(Arc<str>);
 impl InstanceId {
     /// Parses the id of an instance that a client starts. Its lower limit leaves room for derived ids.
     pub fn parse_root(text: &str) -> Result<Self, InvalidId> {
-        if text.len() > limits::INSTANCE_ID_BYTES_MAX || text.chars().count() > limits::INSTANCE_ID_CHARS_MAX {
+        if text.len() > limits::INSTANCE_ID_BYTES_MAX || text.chars().count() > limits::INSTANCE_ID_CHARS_MAX
+        {
             return Err(InvalidId::TooLong);
         }
         Self::parse(text)

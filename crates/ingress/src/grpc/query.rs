@@ -75,8 +75,7 @@ async fn instances(
     from: Place<InstanceId>,
     size: usize,
 ) -> Result<lists::Page<InstanceView>, Status> {
-    let wanted =
-        lists::Instances { partitions: hub.partition_ids().collect(), filter, detail };
+    let wanted = lists::Instances { partitions: hub.partition_ids().collect(), filter, detail };
     lists::instances(hub, wanted, from, size).await.map_err(|error| status::unavailable(&error))
 }
 

@@ -115,7 +115,9 @@ pub(super) fn take_parameter(uri: &http::Uri, name: &str) -> Result<(Vec<String>
     let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
         .map_err(|rejection| Problem::new(&codes::PARAMETER_INVALID, rejection.body_text()))?;
     let (taken, rest): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|(key, _)| key == name);
-    let rest = rest.iter().map(|(key, value)| format!("{}={}", api::percent_encode(key), api::percent_encode(value)));
+    let rest = rest
+        .iter()
+        .map(|(key, value)| format!("{}={}", api::percent_encode(key), api::percent_encode(value)));
     Ok((taken.into_iter().map(|(_, value)| value).collect(), Vec::from_iter(rest).join("&")))
 }
 

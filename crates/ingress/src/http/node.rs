@@ -521,7 +521,10 @@ impl Backend for NodeApi {
     }
 
     fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
-        Box::pin(async move { self.check_id(id.as_instance())?; entities::show(&*self.hub(&hub).await?, &id).await })
+        Box::pin(async move {
+            self.check_id(id.as_instance())?;
+            entities::show(&*self.hub(&hub).await?, &id).await
+        })
     }
 
     fn entities(

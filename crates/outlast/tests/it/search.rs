@@ -13,7 +13,11 @@ const NOT_CONFIRMED: i32 = 5;
 #[orchestration]
 async fn invoice(ctx: Context, step: String) -> Result<u32, Failure> {
     ctx.set_custom_status(&step);
-    if step == "declined" { Err(Failure::new("Declined", "no funds")) } else { ctx.wait_event::<u32>("go").await }
+    if step == "declined" {
+        Err(Failure::new("Declined", "no funds"))
+    } else {
+        ctx.wait_event::<u32>("go").await
+    }
 }
 
 fn words(line: &str) -> Vec<&str> {

@@ -17,17 +17,17 @@ pub async fn search(
     from: Place<InstanceId>,
     size: usize,
 ) -> Result<Page<InstanceView>, Unavailable> {
-    let found = Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
-        let page = hub.search(partition, search, after, Some(limit)).await?.page;
-        Ok(Part { items: page.instances, next: page.next })
-    });
+    let found =
+        Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
+            let page = hub.search(partition, search, after, Some(limit)).await?.page;
+            Ok(Part { items: page.instances, next: page.next })
+        });
     let in_detail = |view: InstanceView| async move {
         let view = hub.instance(&view.instance, detail == Detail::Values).await?;
         Ok(view.filter(|view| search.matches(view)))
     };
-    let read = async {
-        if detail == Detail::Bare { found.await } else { found.await?.read_again(in_detail).await }
-    };
+    let read =
+        async { if detail == Detail::Bare { found.await } else { found.await?.read_again(in_detail).await } };
     hub.bulk().run(read).await?
 }
 

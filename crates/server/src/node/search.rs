@@ -33,7 +33,10 @@ impl Hub {
             page.instances.truncate(limit.unwrap_or(0));
             return Ok(Matches { count, page });
         }
-        match self.question(partition, Query::Search { search: Box::new(search.clone()), after, limit }).await? {
+        match self
+            .question(partition, Query::Search { search: Box::new(search.clone()), after, limit })
+            .await?
+        {
             QueryResult::Search(matches) => Ok(matches),
             _ => Err(mismatch()),
         }

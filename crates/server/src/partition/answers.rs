@@ -70,7 +70,9 @@ impl Partition {
             Query::Instances { filter, after, limit } => QueryResult::Instances(
                 self.see(|rows| view::instances(rows, filter, after.as_ref(), *limit))?,
             ),
-            Query::Search { search, after, limit } => QueryResult::Search(self.search(search, after.as_ref(), *limit)?),
+            Query::Search { search, after, limit } => {
+                QueryResult::Search(self.search(search, after.as_ref(), *limit)?)
+            }
             Query::History { instance, after, limit } => {
                 QueryResult::History(self.see(|rows| view::history(rows, instance, *after, *limit))?)
             }

@@ -50,7 +50,8 @@ impl State<'_> {
     pub(in crate::catalog) fn note_unsettled(&mut self, command: &RecordUnknownWrites) -> Loaded<Reply> {
         let edition = self.charter().edition();
         let is_write = |write: &UnknownWrite| {
-            (1..=VERB_BYTES_MAX).contains(&write.verb.len()) && InstanceId::parse_in(edition, &write.instance).is_ok()
+            (1..=VERB_BYTES_MAX).contains(&write.verb.len())
+                && InstanceId::parse_in(edition, &write.instance).is_ok()
         };
         if command.writes.len() > UNSETTLED_MAX || !command.writes.iter().all(is_write) {
             return Ok(Reply::Refused(Refusal::LeaseInvalid));

@@ -50,7 +50,8 @@ pub(super) fn perform_all(
     addition: &mut Addition,
 ) -> Loaded<Outcome> {
     let (actions, lock_way) = (&turn.actions, turn.lock_way());
-    let refusal = refusal(state.edition, actions).or_else(|| asking::refusal(state.edition, instance, actions));
+    let refusal =
+        refusal(state.edition, actions).or_else(|| asking::refusal(state.edition, instance, actions));
     if let Some(failure) = refusal {
         let complete =
             CompleteOrchestration { failure_details: Some(failure), ..CompleteOrchestration::default() };
@@ -122,8 +123,7 @@ fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action])
 fn refusal(edition: u32, actions: &[Action]) -> Option<FailureDetails> {
     let limit = limits::turn_actions_max(edition);
     if actions.len() > limit {
-        let message =
-            format!("the turn asks for {} actions, more than {limit}", actions.len());
+        let message = format!("the turn asks for {} actions, more than {limit}", actions.len());
         return Some(FailureDetails::new(LIMIT_EXCEEDED, message));
     }
     let what = actions.iter().find_map(|action| match &action.kind {

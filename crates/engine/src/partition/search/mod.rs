@@ -84,7 +84,8 @@ pub fn run<S: Store>(
                     found.page.instances.push(view);
                 }
             }
-            let is_full = limit.is_some_and(|limit| found.page.instances.len() >= limit) || bytes >= PAGE_BYTES;
+            let is_full =
+                limit.is_some_and(|limit| found.page.instances.len() >= limit) || bytes >= PAGE_BYTES;
             let is_end = is_last_batch && index + 1 == batch.len();
             if (is_full || scan.work >= WORK_MAX) && !is_end {
                 found.page.next = Some(id_of(key)?);
@@ -99,7 +100,11 @@ pub fn run<S: Store>(
 }
 
 /// Answers a count by status from the counters, and one by status and end time from the index of end times.
-fn count_without_scan<S: Store>(store: &mut S, search: &Search, with_status: u64) -> Result<Option<u64>, S::Error> {
+fn count_without_scan<S: Store>(
+    store: &mut S,
+    search: &Search,
+    with_status: u64,
+) -> Result<Option<u64>, S::Error> {
     let (statuses, updated) = (search.superset().statuses, search.attributes.updated);
     let mut simple = Search::by_status(|status, _| statuses.contains(&status));
     if *search == simple {
@@ -127,7 +132,8 @@ fn count_without_scan<S: Store>(store: &mut S, search: &Search, with_status: u64
 /// The lists of the status index that hold all matches, if following them is cheaper than a scan.
 fn sparse_lists(search: &Search, counts: &Counts) -> Option<BTreeSet<Listed>> {
     let lists = search.superset().lists()?;
-    let listed = counts.by_status.iter().filter(|(it, _)| Listed::of(**it).is_some_and(|it| lists.contains(&it)));
+    let listed =
+        counts.by_status.iter().filter(|(it, _)| Listed::of(**it).is_some_and(|it| lists.contains(&it)));
     let (listed, all): (u64, u64) = (listed.map(|(_, count)| count).sum(), counts.by_status.values().sum());
     (listed.saturating_mul(u64::try_from(LOOKUP_WORK).ok()?) <= all).then_some(lists)
 }
@@ -204,8 +210,10 @@ impl<S: Store> Scan<'_, S> {
     /// A cheap test of an encoded row that never rejects a match.
     fn may_match(&self, row: &[u8]) -> bool {
         // A row can be updated after its instance has finished, so only the lower bound applies here.
-        let (created, updated) = (self.search.created, Period { before: None, ..self.search.attributes.updated });
-        let is_within = |it: Times| created.contains(it.created.into()) && updated.contains(it.updated.into());
+        let (created, updated) =
+            (self.search.created, Period { before: None, ..self.search.attributes.updated });
+        let is_within =
+            |it: Times| created.contains(it.created.into()) && updated.contains(it.updated.into());
         self.texts.iter().all(|text| contains(row, text))
             && ([created, updated] == [Period::default(); 2] || Times::decode(row).ok().is_none_or(is_within))
     }
@@ -215,14 +223,16 @@ impl<S: Store> Scan<'_, S> {
             return Ok(self.search.matches_custom_status(None));
         }
         let key = instance.row.value_key(Value::CustomStatus);
-        let row = ValueRow::decode(self.get(&key)?.unwrap_or_default()).map_err(|error| corrupt(&key, &error))?;
+        let row =
+            ValueRow::decode(self.get(&key)?.unwrap_or_default()).map_err(|error| corrupt(&key, &error))?;
         Ok(self.search.matches_custom_status(row.text.as_deref()))
     }
 }
 
 fn contains(bytes: &[u8], text: &str) -> bool {
     let text = text.as_bytes();
-    text.is_empty() || bytes.windows(text.len()).any(|window| window.first() == text.first() && window == text)
+    text.is_empty()
+        || bytes.windows(text.len()).any(|window| window.first() == text.first() && window == text)
 }
 
 fn key_suffix(key: &Key, from: usize) -> &[u8] {

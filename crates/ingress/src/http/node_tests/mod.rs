@@ -93,7 +93,9 @@ async fn a_bulk_action_continues_by_cursor_and_spares_instances_newer_than_its_p
     let server = Server::start(config(), platform(&SimDisk::new(3))).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
-    let post = async |path: &str, body| client.call("POST", &format!("/api/v1/hubs/orders/{path}"), Some(body)).await;
+    let post = async |path: &str, body| {
+        client.call("POST", &format!("/api/v1/hubs/orders/{path}"), Some(body)).await
+    };
     for _ in 0..3 {
         post("instances", json!({"name": "Order"})).await;
     }
@@ -102,7 +104,8 @@ async fn a_bulk_action_continues_by_cursor_and_spares_instances_newer_than_its_p
     post("instances", json!({"name": "Order", "id": ".."})).await;
     assert_eq!(post("instance-actions", json!({"action": "suspend"})).await.0, 409);
 
-    let path = format!("instance-actions?limit=2&created_before={}", preview["created_before"].as_str().unwrap());
+    let path =
+        format!("instance-actions?limit=2&created_before={}", preview["created_before"].as_str().unwrap());
     let (_, first) = post(&path, json!({"action": "suspend"})).await;
     let path = format!("{path}&cursor={}", first["next"].as_str().unwrap());
     assert_eq!(post(&path, json!({"action": "purge"})).await.1["code"], codes::CURSOR_INVALID.id);

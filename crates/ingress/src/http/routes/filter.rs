@@ -28,7 +28,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Selection {
         // `Query` cannot decode a repeated parameter.
         let (tag, rest) = take_parameter(&parts.uri, "tag")?;
         let rest: Uri = format!("/?{rest}").parse().map_err(|_| invalid("the query is too long"))?;
-        let Query(query) = Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
+        let Query(query) =
+            Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
         let query = InstanceQuery { tag, ..query };
         Ok(Self { filter: parse_filter(&query)?, limit: page_size(query.limit)?, cursor: query.cursor })
     }
@@ -59,7 +60,10 @@ fn parse_filter(query: &InstanceQuery) -> Result<Filter, Problem> {
             version: query.version.clone(),
             tags: query.tag.clone(),
             custom_status: query.custom_status.clone(),
-            updated: Period::new(time("updated_from", &query.updated_from)?, time("updated_before", &query.updated_before)?),
+            updated: Period::new(
+                time("updated_from", &query.updated_from)?,
+                time("updated_before", &query.updated_before)?,
+            ),
         },
     })
 }
@@ -75,4 +79,3 @@ fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
         )
     })
 }
-

@@ -100,7 +100,8 @@ async fn act(
     let hub = app.node()?.known_hub(&hub).await?;
     // Only the first request is audited and approved, so a cursor is bound to the operation with the hub's key.
     let name = format!("{action} by {}: {dry_run} {} {filter:?}", app.caller()?.name(), operation.recursive);
-    let name = blake3::keyed_hash(&blake3::derive_key("outlast bulk cursor", hub.key()), name.as_bytes()).to_string();
+    let name = blake3::keyed_hash(&blake3::derive_key("outlast bulk cursor", hub.key()), name.as_bytes())
+        .to_string();
     let position = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     // The cursor carries the cutoff of the first request.
     let (now, after) = match position.as_deref().and_then(|position| position.split_once(' ')) {
@@ -148,7 +149,8 @@ impl Operation {
     fn parse(request: BulkRequest) -> Result<Self, Problem> {
         let output = parse_value("output", request.output)?;
         if let Some(bytes) = output.as_ref().map(String::len).filter(|bytes| *bytes > OUTPUT_BYTES_MAX) {
-            let detail = format!("output has {bytes} bytes; the limit for a bulk action is {OUTPUT_BYTES_MAX}");
+            let detail =
+                format!("output has {bytes} bytes; the limit for a bulk action is {OUTPUT_BYTES_MAX}");
             return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail));
         }
         Ok(Self {
@@ -166,9 +168,18 @@ impl Operation {
         match self.action {
             BulkAction::Suspend => Command::Suspend(Suspend { instance, request, reason }),
             BulkAction::Resume => Command::Resume(Resume { instance, request, reason }),
-            BulkAction::Terminate => Command::Terminate(Terminate { instance, request, output: self.output.clone(), recursive }),
-            BulkAction::Rewind => Command::Rewind(Rewind { instance, request, reason, all_failures: self.all_failures == Some(true) }),
-            BulkAction::Restart => Command::Restart(Restart { instance, request, execution: app.backend.fresh_id() }),
+            BulkAction::Terminate => {
+                Command::Terminate(Terminate { instance, request, output: self.output.clone(), recursive })
+            }
+            BulkAction::Rewind => Command::Rewind(Rewind {
+                instance,
+                request,
+                reason,
+                all_failures: self.all_failures == Some(true),
+            }),
+            BulkAction::Restart => {
+                Command::Restart(Restart { instance, request, execution: app.backend.fresh_id() })
+            }
             BulkAction::Purge => {
                 // Spares an instance that has reused the ID or changed its status since the search.
                 let only = Some(PurgeFilter {

@@ -65,7 +65,8 @@ pub(crate) async fn wide(server: Server) -> anyhow::Result<String> {
         anyhow::ensure!(status == outlast_sdk::Status::Completed, "a fan-out of {width} ended as {status:?}");
         let (after, turns) = (server.used()?, server.counter(TURNS)? - turns);
         let (cpu, memory) = ((after.cpu - before.cpu) / width.max(1), after.resident_bytes >> 20);
-        results.push(format!("{width}: {cpu:.1?} of server CPU per activity, {turns} turns, RSS {memory} MiB"));
+        results
+            .push(format!("{width}: {cpu:.1?} of server CPU per activity, {turns} turns, RSS {memory} MiB"));
     }
     worker.stop().await;
     Ok(results.join(" · "))

@@ -110,7 +110,12 @@ impl Raise {
 impl Suspension {
     pub(super) async fn suspend(self, global: &Global) -> Result<Exit, Failed> {
         if self.targets.selection.is_filter() {
-            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Suspend, reason: self.targets.reason, ..Default::default() };
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Suspend,
+                reason: self.targets.reason,
+                ..Default::default()
+            };
             return self.targets.selection.apply(request, global).await;
         }
         let reason = api::Reason { reason: self.targets.reason };
@@ -120,7 +125,9 @@ impl Suspension {
 
     pub(super) async fn resume(self, global: &Global) -> Result<Exit, Failed> {
         if self.targets.selection.is_filter() {
-            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
+            self.queue.reject_for_filter()?;
+            let request =
+                BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
             return self.targets.selection.apply(request, global).await;
         }
         let (client, reason) = (Client::of(global), api::Reason { reason: self.targets.reason });
@@ -145,7 +152,12 @@ async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         if self.targets.selection.is_filter() {
-            let request = BulkRequest { action: BulkAction::Rewind, reason: self.targets.reason, all_failures: Some(self.all_failures), ..Default::default() };
+            let request = BulkRequest {
+                action: BulkAction::Rewind,
+                reason: self.targets.reason,
+                all_failures: Some(self.all_failures),
+                ..Default::default()
+            };
             return self.targets.selection.apply(request, global).await;
         }
         let query = api::RewindQuery { all_failures: self.all_failures };
@@ -172,7 +184,13 @@ impl Terminate {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let output = self.result.as_deref().map(value).transpose()?;
         if self.selection.is_filter() {
-            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Terminate, output, recursive: Some(!self.not_recursive), ..Default::default() };
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Terminate,
+                output,
+                recursive: Some(!self.not_recursive),
+                ..Default::default()
+            };
             return self.selection.apply(request, global).await;
         }
         let body = api::Termination { output, recursive: Some(!self.not_recursive) };
@@ -186,7 +204,12 @@ impl Terminate {
 impl Purge {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         if self.selection.is_filter() {
-            self.queue.reject_for_filter()?;let request = BulkRequest { action: BulkAction::Purge, recursive: Some(self.recursive), ..Default::default() };
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Purge,
+                recursive: Some(self.recursive),
+                ..Default::default()
+            };
             return self.selection.apply(request, global).await;
         }
         let query = api::PurgeQuery { recursive: self.recursive };

@@ -67,8 +67,13 @@ fn describe(request: &BulkRequest, count: u64, hub: &str) -> String {
     format!("{} {count} {noun} of hub {hub:?}{effect}", request.action)
 }
 
-async fn preview(mut query: InstanceQuery, request: &BulkRequest, global: &Global) -> Result<BulkResult, Failed> {
-    let (client, request) = (Client::of(global).dry_if(true), BulkRequest { dry_run: true, ..request.clone() });
+async fn preview(
+    mut query: InstanceQuery,
+    request: &BulkRequest,
+    global: &Global,
+) -> Result<BulkResult, Failed> {
+    let (client, request) =
+        (Client::of(global).dry_if(true), BulkRequest { dry_run: true, ..request.clone() });
     let mut matched = 0;
     loop {
         let part = client.send(api::act_on_instances(&global.hub, &query, &request)).await?.value;
@@ -96,7 +101,8 @@ async fn apply(
         let part = match client.send(api::act_on_instances(&global.hub, &query, request)).await {
             Ok(part) => part.value,
             Err(failed) if failed.exit() == Exit::RefusedForSafety => {
-                return Err(failed.next(format!("have a second person run `outlast approval approve`, then {resume}")));
+                return Err(failed
+                    .next(format!("have a second person run `outlast approval approve`, then {resume}")));
             }
             Err(failed) if total.changed == 0 && failed.exit() != Exit::OutcomeUnknown => return Err(failed),
             Err(failed) => {

@@ -18,8 +18,9 @@ impl Queue {
     /// A search needs the partition leaders, so an action by filter cannot be queued.
     pub(super) fn reject_for_filter(self) -> Result<(), Failed> {
         if self.queue_when_unreachable {
-            return Err(Failed::usage("--queue-when-unreachable needs instance ids, not a filter")
-                .next("pipe `outlast instance list --local --all -o ids` with the filter into this command"));
+            return Err(Failed::usage("--queue-when-unreachable needs instance ids, not a filter").next(
+                "pipe `outlast instance list --local --all -o ids` with the filter into this command",
+            ));
         }
         Ok(())
     }

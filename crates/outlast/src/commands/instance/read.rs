@@ -133,7 +133,8 @@ impl Count {
         loop {
             let part = client.send(self.local.apply(api::count_instances(&global.hub, &query))).await?.value;
             total.count += part.count;
-            total.as_of = total.as_of.into_iter().chain(part.as_of).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
+            total.as_of =
+                total.as_of.into_iter().chain(part.as_of).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
             query.cursor = part.next;
             if query.cursor.is_none() {
                 hint_age(total.as_of.as_ref(), global);

@@ -319,7 +319,9 @@ impl QueryResult {
         match self {
             Self::Here(answer, _) => answer.bytes(),
             Self::Instance(Some(instance)) => instance.text_bytes(),
-            Self::Instances(page) | Self::Search(Matches { page, .. }) => page.instances.iter().map(InstanceView::text_bytes).sum(),
+            Self::Instances(page) | Self::Search(Matches { page, .. }) => {
+                page.instances.iter().map(InstanceView::text_bytes).sum()
+            }
             Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
             Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
             Self::Schedule(Some(schedule)) => of_schedule(schedule),

@@ -175,7 +175,9 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
         Ok(QueryResult::Instance(view)) => Kind::Instance(found(view.as_deref())),
         Ok(QueryResult::Instances(page)) => Kind::Instances(page.into()),
-        Ok(QueryResult::Search(Matches { count, page })) => Kind::Search(WireMatches { count: *count, page: page.into() }),
+        Ok(QueryResult::Search(Matches { count, page })) => {
+            Kind::Search(WireMatches { count: *count, page: page.into() })
+        }
         Ok(QueryResult::History(page)) => Kind::History(found(page.as_ref())),
         Ok(QueryResult::Children(page)) => Kind::Children(List { items: page.clone() }),
         Ok(QueryResult::Finished(page)) => Kind::Finished(list(page)),

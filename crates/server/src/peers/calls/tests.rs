@@ -372,7 +372,10 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
-        QueryResult::Search(Matches { count: 7, page: InstancesPage { instances: Vec::new(), next: Some(instance("z")) } }),
+        QueryResult::Search(Matches {
+            count: 7,
+            page: InstancesPage { instances: Vec::new(), next: Some(instance("z")) },
+        }),
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),

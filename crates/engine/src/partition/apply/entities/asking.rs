@@ -28,7 +28,8 @@ const INVALID_ENTITY: &str = "InvalidEntity";
 const INVALID_SECTION: &str = "InvalidCriticalSection";
 
 /// Why a turn's list cannot be done for what it asks of entities, if so.
-pub(in crate::partition::apply) fn refusal(edition: u32, 
+pub(in crate::partition::apply) fn refusal(
+    edition: u32,
     instance: &Instance,
     actions: &[Action],
 ) -> Option<FailureDetails> {
@@ -288,7 +289,10 @@ mod tests {
     fn a_critical_section_locks_its_last_entity_and_fails_with_the_next() {
         let locked = |count: usize| {
             let ids = (0..count).map(|number| format!("@counter@{number}"));
-            lock_set(state.edition, &EntityLockRequested { lock_set: ids.collect(), ..EntityLockRequested::default() })
+            lock_set(
+                crate::catalog::EDITION,
+                &EntityLockRequested { lock_set: ids.collect(), ..EntityLockRequested::default() },
+            )
         };
         assert_eq!(locked(limits::LOCK_SET_MAX).map(|set| set.len()), Ok(limits::LOCK_SET_MAX));
         let refused = locked(limits::LOCK_SET_MAX + 1).expect_err("one too many");
