@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::{LockSummary, NodeStatus, SCHEMA, Warning};
 use engine::catalog::{HubView, Lease, Lock};
+use futures_util::future::OptionFuture;
 use server::admin::diagnosis::findings;
 use server::admin::locks;
 use server::admin::warnings::{
@@ -100,7 +101,10 @@ impl NodeApi {
     /// The node's current status.
     pub(super) async fn now(&self) -> NodeStatus {
         self.set_gauges();
-        let (hubs, silent) = fail_fast::around(Duration::ZERO, self.hubs_soon()).await;
+        let recoveries = OptionFuture::from(self.node().ok().map(|node| findings::recovery_warnings(node)));
+        let ((hubs, mut silent), recoveries) =
+            tokio::join!(biased; fail_fast::around(Duration::ZERO, self.hubs_soon()), recoveries);
+        silent.extend(recoveries.into_iter().flatten());
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
         let mut standing = health::standing(&self.config, &self.metrics);

@@ -48,7 +48,8 @@ impl Collected {
     /// The replicas of a group's newest lineage, without its archive.
     pub fn survivors(&self, placement: &PlacementView) -> Survivors {
         let replicas = self.of((placement.hub, placement.partition));
-        Survivors::new(Lineage(replicas.iter().map(|it| it.lineage).max().unwrap_or(1)), replicas, None)
+        let lineages = replicas.iter().map(|it| it.lineage).chain(placement.founded.map(|it| it.lineage));
+        Survivors::new(Lineage(lineages.max().unwrap_or(1)), replicas, None)
     }
 
     fn add(&mut self, node: NodeId, report: Report) {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api::{NextStep, OpenRecovery};
+use api::NextStep;
+use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{Lineage, PartitionId};
 use engine::recovery::{Condition, Refusal, Survivors};
@@ -42,15 +43,12 @@ fn quoted(word: &str) -> String {
 pub(super) fn next_steps(
     survey: &Survey<'_>,
     leaderless: &[&PlacementView],
-    open: &[OpenRecovery],
+    open: &[RecoveryJob],
     data_dir: &Path,
 ) -> Vec<NextStep> {
     let (layout, mut steps) = (survey.layout, Vec::from_iter(open.iter().map(of_recovery)));
     let mut lost = leaderless.to_vec();
-    lost.retain(|it| {
-        survey.quorum(it) == Quorum::Missing
-            && !is_under_recovery(open, hub_name(layout, it.hub).as_deref(), it.partition.0)
-    });
+    lost.retain(|it| survey.quorum(it) == Quorum::Missing && !is_under_recovery(open, group_of(it)));
     let Some(first) = lost.first() else {
         let is_unexplained = steps.is_empty() && (!leaderless.is_empty() || layout.placements.is_empty());
         steps.extend(is_unexplained.then(|| without_quorum_loss(survey)));
@@ -135,18 +133,27 @@ fn of_partitions(survey: &Survey<'_>, lost: &[&PlacementView]) -> Vec<NextStep> 
     hubs.into_iter().map(of_hub).collect()
 }
 
-fn of_recovery(OpenRecovery { id, hub, blocked, decision_pending, .. }: &OpenRecovery) -> NextStep {
-    if *decision_pending {
-        let advice = format!(
-            "Hub {hub} may have lost data, and its recovered partitions are frozen. Keep what survived, or use \
-             `restore` instead of `keep` to replace the hub from its backup."
+fn of_recovery(job: &RecoveryJob) -> NextStep {
+    let RecoveryJob { id, name: hub, blocked, .. } = job;
+    let (state, command) = if job.stage() == RecoveryStage::AwaitingDecision {
+        let other = if job.backup.is_enabled() {
+            ", or decide `restore` to replace the hub from its backup"
+        } else {
+            ""
+        };
+        let state = format!(
+            "is frozen because data loss is {}. Read `outlast recovery show {id}`, then keep what survived{other}",
+            job.loss()
         );
-        return step(&advice, format!("outlast recovery decide {hub} keep"));
-    }
-    let state = blocked
-        .as_ref()
-        .map_or_else(|| "continues automatically".to_owned(), |why| format!("is waiting: {why}"));
-    step(&format!("Recovery {id} of hub {hub} {state}."), None)
+        (state, format!("outlast recovery decide {hub} keep"))
+    } else if job.stage() == RecoveryStage::AwaitingApproval {
+        let numbers = Vec::from_iter(job.partitions.iter().map(|it| it.partition.to_string())).join(" ");
+        ("needs a new plan".to_owned(), format!("outlast partition recover {hub} {numbers}"))
+    } else {
+        ("is running".to_owned(), format!("outlast recovery show {id}"))
+    };
+    let cause = if blocked.is_empty() { String::new() } else { format!(" Blocked: {blocked}") };
+    step(&format!("Recovery {id} of hub {hub} {state}.{cause}"), command)
 }
 
 #[cfg(test)]

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Degraded, NodeStatus, Warning};
+use api::{Degraded, NodeStatus, OpenRecovery, Warning};
 use engine::catalog::CATALOG;
 use engine::catalog::health::{Finding, Health, Kind, Subject};
+use engine::catalog::recovery::RecoveryJob;
+use engine::id::HubId;
 
-use super::{WAIT, node_name};
+use super::{WAIT, node_name, open_recovery, running_jobs};
 use crate::admin::convert::time;
 use crate::admin::lookup::hub_name;
 use crate::admin::warnings::warning;
@@ -20,7 +22,7 @@ const PANIC_WARNING: Duration = Duration::from_secs(3_600);
 
 /// The findings for a health evaluation.
 pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
-    let collected = node.collect_evidence(&[], WAIT).await;
+    let (collected, jobs) = tokio::join!(biased; node.collect_evidence(&[], WAIT), running_jobs(node));
     let (layout, mut found) = (Arc::clone(&node.known().borrow()), Vec::new());
     for ((hub, partition), since) in node.lost_quorums() {
         let detail = format!("quorum lost since {}; run `outlast recovery status`", time(since));
@@ -42,7 +44,39 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
             found.push((Kind::Partition(hub, partition).into(), finding));
         }
     }
+    for job in jobs.iter().flatten() {
+        let (code, detail) = of_job(job);
+        let health = if code.weight == codes::Weight::Error { Health::Error } else { Health::Warning };
+        found.push((Kind::Hub(HubId(job.hub)).into(), Finding::own(code.id, health, detail)));
+    }
     found
+}
+
+/// A status warning for each recovery that has not ended.
+pub async fn recovery_warnings(node: &Node) -> Vec<Warning> {
+    running_jobs(node)
+        .await
+        .iter()
+        .flatten()
+        .map(of_job)
+        .map(|(code, detail)| warning(code, detail))
+        .collect()
+}
+
+fn of_job(job: &RecoveryJob) -> (&'static codes::Code, String) {
+    let OpenRecovery { id, hub, stage, blocked, decision_pending, .. } = open_recovery(job);
+    let cause = blocked.map_or_else(String::new, |why| format!(" ({why})"));
+    if !decision_pending {
+        return (
+            &codes::RECOVERY_IN_PROGRESS,
+            format!("recovery {id} of hub {hub} is at stage {stage}{cause}"),
+        );
+    }
+    let next = format!("outlast recovery decide {hub} keep|restore");
+    (
+        &codes::DATA_LOSS_UNDECIDED,
+        format!("data loss is {} after recovery {id}{cause}; frozen until `{next}`", job.loss()),
+    )
 }
 
 /// Puts the declared quorum losses first in a status, and withdraws the advice that needs a quorum.

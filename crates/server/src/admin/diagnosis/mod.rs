@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::{OpenRecovery, PartitionDiagnosis, RecoveryState, RecoveryStatus, SCHEMA};
 use engine::catalog::PlacementView;
+use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::id::{NodeId, PartitionId};
 use engine::serving::Group;
 
@@ -57,7 +58,7 @@ pub async fn dump(node: &Node, layout: &Layout, placement: &PlacementView) -> Pa
 /// Describes the groups without a leader and the open recoveries, with the next steps.
 pub async fn status(node: &Node) -> RecoveryStatus {
     let (layout, recoveries) =
-        tokio::join!(biased; from_catalog(Box::pin(node.layout())), open_recoveries(node));
+        tokio::join!(biased; from_catalog(Box::pin(node.layout())), running_jobs(node));
     let layout = &layout.unwrap_or_else(|| node.layout_last_known());
     let leaderless =
         Vec::from_iter(active_placements(layout).filter(|it| !layout.leaders.contains_key(&group_of(it))));
@@ -70,25 +71,26 @@ pub async fn status(node: &Node) -> RecoveryStatus {
         schema: SCHEMA,
         node: node_name(layout, me),
         as_of: rfc3339::since_1970(node.clock().wall()),
-        state: if layout.placements.is_empty() { RecoveryState::Unknown } else { state(&partitions, open) },
+        state: if layout.placements.is_empty() {
+            RecoveryState::Unknown
+        } else {
+            state(&survey, &groups, open)
+        },
         nodes_down: layout.absent.nodes.keys().map(|id| node_name(layout, *id)).collect(),
         next: advice::next_steps(&survey, &leaderless, open, &node.config().node.data_dir),
         partitions,
-        recoveries,
+        recoveries: recoveries.map(|jobs| jobs.iter().map(open_recovery).collect()),
     }
 }
 
-fn is_under_recovery(open: &[OpenRecovery], hub: Option<&str>, partition: u32) -> bool {
-    open.iter().any(|job| {
-        Some(job.hub.as_str()) == hub && !job.decision_pending && job.partitions.contains(&partition)
-    })
+fn is_under_recovery(open: &[RecoveryJob], (hub, partition): Group) -> bool {
+    open.iter().any(|job| job.hub == hub.0 && job.is_founding() && job.partition(partition.0).is_some())
 }
 
-fn state(leaderless: &[PartitionDiagnosis], open: &[OpenRecovery]) -> RecoveryState {
-    let mut lost = leaderless.iter().filter(|it| it.quorum_lost_since.is_some());
-    if lost.any(|it| !is_under_recovery(open, it.hub.as_deref(), it.partition)) {
+fn state(survey: &Survey<'_>, leaderless: &[Group], open: &[RecoveryJob]) -> RecoveryState {
+    if leaderless.iter().any(|group| survey.lost.contains_key(group) && !is_under_recovery(open, *group)) {
         RecoveryState::QuorumLost
-    } else if open.iter().any(|job| job.decision_pending) {
+    } else if open.iter().any(|job| job.stage() == RecoveryStage::AwaitingDecision) {
         RecoveryState::DecisionPending
     } else if !open.is_empty() {
         RecoveryState::Recovering
@@ -99,7 +101,32 @@ fn state(leaderless: &[PartitionDiagnosis], open: &[OpenRecovery]) -> RecoverySt
     }
 }
 
-/// `None` if the catalog is unavailable.
-async fn open_recoveries(node: &Node) -> Option<Vec<OpenRecovery>> {
-    from_catalog(node.charter()).await.map(|_| Vec::new())
+/// The running recoveries; `None` if the catalog is unavailable.
+async fn running_jobs(node: &Node) -> Option<Vec<RecoveryJob>> {
+    let mut jobs = from_catalog(node.recoveries()).await?;
+    jobs.retain(RecoveryJob::is_running);
+    Some(jobs)
+}
+
+fn open_recovery(job: &RecoveryJob) -> OpenRecovery {
+    let stage = match job.stage() {
+        RecoveryStage::Sealing => "sealing",
+        RecoveryStage::AwaitingApproval => "awaiting_approval",
+        RecoveryStage::Fencing => "fencing",
+        RecoveryStage::Staging => "staging",
+        RecoveryStage::Adopting => "adopting",
+        RecoveryStage::AwaitingDecision => "awaiting_decision",
+        RecoveryStage::Replicating => "replicating",
+        RecoveryStage::Thawing => "thawing",
+        RecoveryStage::Done => "done",
+        RecoveryStage::Superseded => "superseded",
+    };
+    OpenRecovery {
+        id: job.id.into(),
+        hub: job.name.clone(),
+        partitions: job.partitions.iter().map(|it| it.partition).collect(),
+        stage: stage.to_owned(),
+        blocked: Some(job.blocked.clone()).filter(|why| !why.is_empty()),
+        decision_pending: job.stage() == RecoveryStage::AwaitingDecision,
+    }
 }

@@ -56,8 +56,10 @@ impl Quorum {
         }
         let found = collected.of((placement.hub, placement.partition));
         let live = || placement.replicas.iter().filter(|placed| !absent.is_silent(placed.node));
+        // A founder may still show its sealed replica, and not yet the new one.
+        let lineage = placement.founded.map_or(0, |it| it.lineage);
         let is_complete = collected.unanswered.is_empty()
-            && live().all(|placed| found.iter().any(|it| it.node == placed.node.0));
+            && live().all(|placed| found.iter().any(|it| it.node == placed.node.0 && it.lineage >= lineage));
         if is_complete || 2 * live().count() <= placement.replicas.len() {
             Self::Missing
         } else {

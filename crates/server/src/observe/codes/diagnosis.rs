@@ -21,4 +21,14 @@ super::codes! { DIAGNOSIS_CODES
         "The event is retried for `events.retry_for`, unless the receiver rejected it. It is not stored as a dead letter."
         "Check the receiver. `outlast recovery status` shows the current state."
     }
+    Error DATA_LOSS_UNDECIDED "OL-7044" "recovered partitions await a data-loss decision" {
+        "Partitions were recovered from a minority of their replicas, and acknowledged writes may be missing."
+        "They are frozen: they answer reads, but accept no writes and run no work."
+        "Read the receipt with `outlast recovery show ID`, then run `outlast recovery decide HUB keep` or `outlast recovery decide HUB restore`."
+    }
+    Warning RECOVERY_IN_PROGRESS "OL-7045" "partitions are being recovered" {
+        "A recovery from quorum loss has begun and has not ended."
+        "Its partitions accept no writes until it ends."
+        "Follow it with `outlast recovery status`."
+    }
 }
