@@ -46,6 +46,7 @@ fn layout(holders: &[u64]) -> Layout {
         replicas_target: 3,
         replicas_min: 2,
         placement: PlacementPolicy::default(),
+        limits: Default::default(),
         backup: Default::default(),
         origin: None,
     };

@@ -12,6 +12,7 @@ use super::backup::{RestoreJob, SetBackup, UpdateRestore};
 use super::constraints::{PlacementPolicy, SetNodeCapacity, SetPlacementPolicy, SetReplication};
 use super::credentials::{CreateCredential, RemoveCredential};
 use super::health::{About, Report};
+use super::hub_limits::{HubLimits, SetLimits};
 use super::plan::ApplyPlan;
 use super::recovery::{RecoveryJob, UpdateRecovery};
 use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
@@ -29,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 130"
     )]
     pub command: Option<Command>,
 }
@@ -121,6 +122,9 @@ pub enum Command {
     /// Say how many replicas a hub is to have, and what it is to survive.
     #[prost(message, tag = "54")]
     SetReplication(SetReplication),
+    /// Changes the limits on a hub's work.
+    #[prost(message, tag = "130")]
+    SetLimits(SetLimits),
     /// Enables, changes or disables backup.
     #[prost(message, tag = "60")]
     SetBackup(SetBackup),
@@ -174,6 +178,9 @@ pub struct CreateHub {
     /// Where its replicas may be. From edition 3 on.
     #[prost(message, optional, tag = "11")]
     pub placement: Option<PlacementPolicy>,
+    /// The limits of a restored hub. From edition 5 on.
+    #[prost(message, optional, tag = "130")]
+    pub limits: Option<HubLimits>,
 }
 
 /// The nodes that hold a partition's replicas from the start.

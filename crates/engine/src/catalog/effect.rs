@@ -188,6 +188,8 @@ pub struct HubView {
     pub replicas_min: u32,
     /// Where they may be.
     pub placement: PlacementPolicy,
+    /// Limits on its work.
+    pub limits: super::HubLimits,
     /// Where it is backed up.
     pub backup: BackupConfig,
     /// The backup that it was restored from, if any.

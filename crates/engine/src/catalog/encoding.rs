@@ -68,6 +68,8 @@ pub struct WireHub {
     replicas_min: u32,
     #[prost(message, required, tag = "11")]
     placement: PlacementPolicy,
+    #[prost(message, optional, tag = "130")]
+    limits: Option<super::HubLimits>,
     #[prost(message, optional, tag = "13")]
     backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
@@ -178,6 +180,7 @@ impl From<&HubView> for WireHub {
             replicas_target: hub.replicas_target,
             replicas_min: hub.replicas_min,
             placement: hub.placement.clone(),
+            limits: hub.limits.if_set(),
             // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             origin: hub.origin.clone(),
@@ -203,6 +206,7 @@ impl WireHub {
             replicas_target: self.replicas_target,
             replicas_min: self.replicas_min,
             placement: self.placement,
+            limits: self.limits.unwrap_or_default(),
             backup: self.backup.unwrap_or_default(),
             origin: self.origin,
         })

@@ -58,6 +58,7 @@ impl State<'_> {
             replicas_target: command.replicas_target,
             replicas_min: command.replicas_min,
             placement: command.placement.clone(),
+            limits: command.limits.clone(),
             placed: self.place_first(hub, &command.placements)?,
             backup: None,
             origin: None,

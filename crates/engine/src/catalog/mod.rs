@@ -13,6 +13,7 @@ mod credentials;
 mod effect;
 pub mod encoding;
 pub mod health;
+mod hub_limits;
 mod hubs;
 pub mod invariants;
 mod lease;
@@ -43,6 +44,7 @@ pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
+pub use hub_limits::{ActivityLimit, HubLimits, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
     LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,
@@ -174,6 +176,7 @@ impl State<'_> {
             Command::SetNodeState(command) => self.set_node_state(command),
             Command::RemoveNode(command) => self.remove_node(command.node),
             Command::PlaceReplicas(command) => self.place(command),
+            Command::SetLimits(command) => self.set_limits(command),
             Command::SetReplication(command) => self.set_replication(command),
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),

@@ -122,6 +122,8 @@ pub(crate) struct HubRow {
     pub(crate) backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
     pub(crate) origin: Option<Origin>,
+    #[prost(message, optional, tag = "130")]
+    pub(crate) limits: Option<super::HubLimits>,
 }
 
 impl Row for HubRow {}
@@ -138,6 +140,7 @@ impl HubRow {
             mode: self.mode(),
             survive: self.survive(),
             placement: self.placement.clone().unwrap_or_default(),
+            limits: self.limits.clone().unwrap_or_default(),
             backup: self.backup.clone().unwrap_or_default(),
             origin: self.origin.clone(),
             replicas_target: self.target(),

@@ -126,6 +126,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::SetReplication(_) => 4,
+        Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
         Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
         Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
         Command::CreateHub(CreateHub { placement: Some(_), .. })

@@ -146,6 +146,7 @@ pub(super) fn definition(view: &HubView, leases: &[Lease]) -> CreateHub {
         owner: lease.map(|lease| lease.owner.clone()),
         policy: lease.map(|lease| lease.policy.clone()),
         placement: Some(view.placement.clone()),
+        limits: view.limits.if_set(),
         ..CreateHub::default()
     }
 }

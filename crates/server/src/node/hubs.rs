@@ -215,6 +215,7 @@ impl Node {
             replicas_target: wanted.target.unwrap_or(0),
             replicas_min: wanted.min.unwrap_or(0),
             placement: wanted.policy,
+            limits: None,
             owner: Some(self.first_owner(&layout.nodes, &placements, &drained)),
             placements,
             policy: (!drained.is_empty()).then(|| LeasePolicy { drained, ..LeasePolicy::default() }),

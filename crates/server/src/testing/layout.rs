@@ -50,6 +50,7 @@ pub fn layout() -> Layout {
         replicas_target: 3,
         replicas_min: 2,
         placement: Default::default(),
+        limits: Default::default(),
         backup: Default::default(),
         origin: None,
     };

@@ -230,6 +230,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         replicas_target: target,
         replicas_min: 1,
         placement: Default::default(),
+        limits: Default::default(),
         backup: Default::default(),
         origin: None,
     }

@@ -87,6 +87,7 @@ fn entity_view() -> EntityView {
 
 fn hub() -> HubView {
     HubView {
+        limits: Default::default(),
         backup: BackupConfig { generation: 3, ..Default::default() },
         origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),

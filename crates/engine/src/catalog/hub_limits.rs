@@ -1,0 +1,148 @@
+//! Limits that operators set on a task hub's work. The catalog stores them, and dispatch enforces them.
+
+use std::time::Duration;
+
+use super::{Refusal, Reply, State};
+use crate::limits::NAME_BYTES_MAX;
+use crate::rows::Loaded;
+
+/// First edition with hub limits and the peer messages that enforce them.
+pub const LIMITS_SINCE: u32 = 5;
+/// Activities with limits per task hub.
+pub const LIMITED_ACTIVITIES_MAX: usize = 100;
+
+/// The limits of one task hub.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct HubLimits {
+    /// Counts changes, so that a node can ignore an outdated copy.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// Ordered by name.
+    #[prost(message, repeated, tag = "2")]
+    pub activities: Vec<ActivityLimit>,
+    /// Largest work item for workers whose own limit is unknown.
+    #[prost(uint32, optional, tag = "3")]
+    pub item_bytes_max: Option<u32>,
+}
+
+/// Cluster-wide limits on all versions of one activity.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ActivityLimit {
+    /// The activity's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Executions in flight at once.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_concurrent: Option<u32>,
+    /// How fast executions may start.
+    #[prost(message, optional, tag = "3")]
+    pub rate: Option<Rate>,
+    /// Overrides `work.activity_timeout`.
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: Option<u64>,
+}
+
+/// A number of evenly spaced starts per period.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Rate {
+    /// Starts per period.
+    #[prost(uint32, tag = "1")]
+    pub starts: u32,
+    /// Length of the period.
+    #[prost(uint32, tag = "2")]
+    pub seconds: u32,
+}
+
+impl Rate {
+    /// Time between two starts.
+    pub fn interval(self) -> Duration {
+        Duration::from_secs(self.seconds.into()) / self.starts.max(1)
+    }
+}
+
+/// Changes a hub's limits. Absent values are kept.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetLimits {
+    /// The hub's name.
+    #[prost(string, tag = "1")]
+    pub hub: String,
+    /// The activity and its new limits.
+    #[prost(message, optional, tag = "2")]
+    pub activity: Option<ActivityLimit>,
+    /// See [`HubLimits::item_bytes_max`].
+    #[prost(uint32, optional, tag = "3")]
+    pub item_bytes_max: Option<u32>,
+    /// First removes the activity's limits or, without an activity, the work item limit.
+    #[prost(bool, tag = "4")]
+    pub clear: bool,
+}
+
+impl HubLimits {
+    /// `None` if limits were never set, so that such a hub is encoded as in edition 4.
+    pub fn if_set(&self) -> Option<Self> {
+        (self.version > 0).then(|| self.clone())
+    }
+
+    /// The limits after a command, or `None` if they would be invalid.
+    pub fn after(&self, command: &SetLimits) -> Option<Self> {
+        let mut next = self.clone();
+        match &command.activity {
+            Some(change) if !(1..=NAME_BYTES_MAX).contains(&change.name.len()) => return None,
+            Some(change) => next.merge(change, command.clear),
+            None if command.clear => next.item_bytes_max = None,
+            None => {}
+        }
+        next.item_bytes_max = command.item_bytes_max.or(next.item_bytes_max);
+        next.version += u64::from(next != *self);
+        (next.activities.len() <= LIMITED_ACTIVITIES_MAX).then_some(next)
+    }
+
+    fn merge(&mut self, change: &ActivityLimit, clear: bool) {
+        let found = self.activities.binary_search_by(|limit| limit.name.cmp(&change.name));
+        let old =
+            found.ok().map(|index| self.activities.remove(index)).filter(|_| !clear).unwrap_or_default();
+        let merged = ActivityLimit {
+            name: change.name.clone(),
+            max_concurrent: change.max_concurrent.or(old.max_concurrent),
+            rate: change.rate.or(old.rate),
+            timeout_ms: change.timeout_ms.or(old.timeout_ms),
+        };
+        if merged.max_concurrent.is_some() || merged.rate.is_some() || merged.timeout_ms.is_some() {
+            let (Ok(index) | Err(index)) = found;
+            self.activities.insert(index, merged);
+        }
+    }
+}
+
+impl SetLimits {
+    /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
+    pub(super) fn audit_text(&self) -> (String, String, String) {
+        let activity = self.activity.as_ref();
+        let parts = [
+            activity.map(|it| format!("activity {}", it.name)),
+            self.clear.then(|| "clear".to_owned()),
+            activity.and_then(|it| it.max_concurrent).map(|count| format!("max-concurrent {count}")),
+            activity.and_then(|it| it.rate).map(|rate| format!("rate {}/{}s", rate.starts, rate.seconds)),
+            activity.and_then(|it| it.timeout_ms).map(|millis| format!("timeout {millis}ms")),
+            self.item_bytes_max.map(|bytes| format!("max-work-item {bytes}B")),
+        ];
+        ("set-limits".to_owned(), self.hub.clone(), parts.into_iter().flatten().collect::<Vec<_>>().join(" "))
+    }
+}
+
+impl State<'_> {
+    pub(super) fn set_limits(&mut self, command: &SetLimits) -> Loaded<Reply> {
+        let Some(mut row) = self.row(&command.hub)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
+        if row.deleted.is_some() {
+            return Ok(Reply::Refused(Refusal::Deleted));
+        }
+        let before = row.limits.clone().unwrap_or_default();
+        let Some(after) = before.after(command) else { return Ok(Reply::Refused(Refusal::Invalid)) };
+        if after == before {
+            return Ok(Reply::Unchanged(row.view()));
+        }
+        row.limits = Some(after);
+        self.store(&row)?;
+        Ok(Reply::Done(row.view()))
+    }
+}
