@@ -249,6 +249,33 @@ pub fn turn(
     now: Timestamp,
     bytes_max: usize,
 ) -> Result<Option<Turn>, Needs> {
+    turn_within(rows, instance, epoch, now, TurnBudget::inline(bytes_max))
+}
+
+/// Size bounds of a turn, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct TurnBudget {
+    /// The whole work item.
+    pub item: usize,
+    /// A longer history is streamed: it takes no room, and its payloads are not loaded.
+    pub history: usize,
+}
+
+impl TurnBudget {
+    /// For a worker that cannot stream history.
+    pub fn inline(item: usize) -> Self {
+        Self { item, history: item }
+    }
+}
+
+/// Like [`turn`], with a separate bound on the history.
+pub fn turn_within(
+    rows: &WorkingSet,
+    instance: &InstanceId,
+    epoch: Epoch,
+    now: Timestamp,
+    budget: TurnBudget,
+) -> Result<Option<Turn>, Needs> {
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let ours = epoch.lineage.0 == meta.lineage && epoch.lease.0 == meta.lease;
@@ -260,11 +287,11 @@ pub fn turn(
         return Ok(None);
     }
     let row = &instance.row;
-    let (past, past_bytes) = past(&tx, row, bytes_max)?;
+    let (past, past_bytes) = past(&tx, row, budget.history)?;
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
-    // A past that fits no work item is read apart, and takes no room in it.
-    let room = bytes_max.checked_sub(past_bytes).unwrap_or(bytes_max).saturating_sub(ENVELOPE_BYTES);
+    let inline = if past_bytes > budget.history { 0 } else { past_bytes };
+    let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES);
     let (delivered, waiting) = inbox_page(&tx, &instance, room)?;
     let mut new_events = Vec::with_capacity(waiting.len() + 1);
     let started = EventKind::OrchestratorStarted(OrchestratorStarted {});
@@ -287,6 +314,24 @@ pub fn turn(
         past_bytes,
         bytes,
     }))
+}
+
+/// Bytes of an instance's history and inbox with their payloads. Counting may stop at `enough`. `None` if the
+/// instance has ended or does not exist.
+pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Result<Option<usize>, Needs> {
+    let tx = Transaction::new(rows);
+    let row = tx.kept::<InstanceRow>(&keys::instance(instance))?;
+    let open = row.map(|row| Instance::from_row(instance.clone(), row)).filter(|it| !it.is_ended());
+    let Some(instance) = open else { return Ok(None) };
+    if enough == 0 {
+        return Ok(Some(0));
+    }
+    let (_, mut bytes) = past(&tx, &instance.row, 0)?;
+    instance.inbox_queue().look(&tx, instance.row.inbox, |item| {
+        bytes = bytes.saturating_add(whole_bytes(&InboxItem::read(item).event));
+        if bytes < enough { Look::Further } else { Look::Enough }
+    })?;
+    Ok(Some(bytes))
 }
 
 /// The first waiting events that fit into `room` bytes, at least one, and how many they are of the
