@@ -24,6 +24,7 @@ mod hubs;
 mod instances;
 mod json;
 mod leases;
+mod limits;
 mod node;
 mod partitions;
 mod problem;
@@ -44,6 +45,7 @@ pub use health::*;
 pub use hubs::*;
 pub use instances::*;
 pub use leases::*;
+pub use limits::*;
 pub use node::*;
 pub use partitions::*;
 pub use problem::*;
@@ -69,6 +71,7 @@ pub fn operations() -> Vec<Operation> {
         hubs::operations(),
         instances::operations(),
         leases::operations(),
+        limits::operations(),
         node::operations(),
         partitions::operations(),
         recovery::operations(),

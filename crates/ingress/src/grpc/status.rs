@@ -51,7 +51,9 @@ pub(super) fn unavailable(error: &Unavailable) -> Status {
         Unavailable::DiskFull => (&codes::DISK_FULL, Code::Unavailable),
         Unavailable::Overloaded => (&codes::OVERLOADED, Code::Unavailable),
         Unavailable::Unknown => (&codes::OUTCOME_UNKNOWN, Code::Unavailable),
-        Unavailable::TooLarge { .. } => (&codes::PAYLOAD_TOO_LARGE, Code::InvalidArgument),
+        Unavailable::TooLarge { .. } | Unavailable::Undeliverable { .. } => {
+            (&codes::PAYLOAD_TOO_LARGE, Code::InvalidArgument)
+        }
     };
     coded(kind, code, error.to_string())
 }

@@ -19,7 +19,7 @@ pub(super) fn unavailable(error: Unavailable) -> Problem {
         Unavailable::Halted(_) => &codes::PARTITION_HALTED,
         Unavailable::Frozen => &codes::HUB_FROZEN,
         Unavailable::DiskFull => &codes::DISK_FULL,
-        Unavailable::TooLarge { .. } => &codes::PAYLOAD_TOO_LARGE,
+        Unavailable::TooLarge { .. } | Unavailable::Undeliverable { .. } => &codes::PAYLOAD_TOO_LARGE,
         Unavailable::Unknown => &codes::OUTCOME_UNKNOWN,
     };
     // The code stays the same, because callers retry on it.

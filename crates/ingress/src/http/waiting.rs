@@ -46,12 +46,23 @@ fn worker(standing: &ItemStatus) -> (String, Option<&'static str>) {
     match standing.stage {
         Stage::NoWorker => (no_worker(&of, standing), Some(codes::NO_WORKER.id)),
         Stage::Slot => (format!("a free worker for {of}"), None),
+        Stage::Limited => {
+            (format!("the concurrency or rate limit of {of}"), Some(codes::ACTIVITY_LIMITED.id))
+        }
+        Stage::Isolation => {
+            let detail =
+                format!("an isolated attempt of {of}, because workers disconnected while running it");
+            (detail, Some(codes::CRASH_SUSPECT.id))
+        }
         Stage::NextTry { after } if *given_back > 0 => {
             let seconds = after.as_secs_f64();
             let detail = format!(
                 "a worker to accept {of}: abandoned {given_back} times so far, next try in {seconds:.1} s"
             );
             (detail, Some(codes::GIVEN_BACK.id))
+        }
+        Stage::NextTry { .. } if *attempts == 0 => {
+            (format!("a worker to repeat {of}, after its worker disconnected"), None)
         }
         Stage::NextTry { after } => {
             let seconds = after.as_secs_f64();

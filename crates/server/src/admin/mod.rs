@@ -10,6 +10,7 @@ mod error;
 pub mod handover;
 pub mod health;
 pub mod lease_policy;
+pub mod limits;
 pub mod locks;
 pub mod lookup;
 pub mod nodes;

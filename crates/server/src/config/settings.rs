@@ -389,19 +389,19 @@ pub const SETTINGS: &[Setting] = &[
         "work.activity_timeout",
         span(0, 7 * 24 * HOUR),
         "0s",
-        "Redeliver an activity after this long without a result, even if its worker is still connected. `0s` disables the timeout. The first attempt keeps running and occupies its slot, and the first result wins. Use the same value on all nodes.",
+        "Retry an activity once after it has run this long without a result, and fail it at the second timeout. `outlast hub limit` overrides this per activity. `0s` disables the timeout. The first attempt keeps running and occupies its slot, and the first result wins. Use the same value on all nodes.",
     ),
     setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",
-        "Maximum size of a work item, including history and payloads. Microsoft's SDKs accept 4 MiB by default, so raise their limit together with this one. A worker connected to a node other than the partition leader receives at most 39 MiB. Use the same value on all nodes: a leader with a lower limit fails larger activities.",
+        "Maximum size of a work item, including history and payloads, unless the worker, its SDK or `outlast hub limit` sets another. Most gRPC libraries accept 4 MiB by default, so raise their limit together with this one. A worker connected to a node other than the partition leader receives at most 39 MiB. Use the same value on all nodes: a leader with a lower limit fails larger activities.",
     ),
     setting(
         "work.redeliveries_max",
         Kind::Count { min: 1, max: 1_000 },
         "10",
-        "Maximum deliveries of a work item, including the first, to workers that disconnect without completing it. After that, an instance or entity is marked stuck, and an activity fails with the reason. Use the same value on all nodes.",
+        "Maximum deliveries of a work item, including the first, to workers that disconnect without completing it. A disconnect counts only if the item ran alone or in isolation. After that, an instance or entity is marked stuck, and an activity fails with the reason. Use the same value on all nodes.",
     ),
     setting(
         "work.termination_wait",

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use engine::catalog::{Party, WorkerGrant};
 
 use super::offer::{Kind, PerKind};
+use super::size::SizeLimit;
 
 /// What a worker takes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +32,18 @@ pub(super) struct Taker {
     pub(super) app: String,
     /// What it was handed and has not registered, whatever its filter says.
     pub(super) lacks: PerKind<Names>,
+    /// Versions that it recently rejected.
+    pub(super) rejects: PerKind<Names>,
+    pub(super) size: SizeLimit,
+    /// An activity timed out on it, and it has completed none since.
+    pub(super) is_stalled: bool,
+}
+
+impl Taker {
+    pub(super) fn new(filter: Filter, site: String, app: String) -> Self {
+        let (lacks, rejects) = (PerKind::default(), PerKind::default());
+        Self { filter, site, app, lacks, rejects, size: SizeLimit::default(), is_stalled: false }
+    }
 }
 
 /// Whose workers are meant.

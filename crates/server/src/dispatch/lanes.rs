@@ -5,11 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::time::Duration;
 
 use engine::id::PartitionId;
 
+use super::fair_queue::{FairQueue, Flow, Place};
 use super::filter::{Taker, Whose};
 use super::offer::{Kind, PerKind};
+use super::quota::ISOLATION;
+use super::size::{ItemSize, SizeLimit};
 
 /// One worker's stream, never used again within a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,11 +36,48 @@ pub(super) struct LaneKey {
     pub(super) version: String,
     /// Who may take it.
     pub(super) whose: Whose,
+    pub(super) restriction: Option<Restriction>,
+}
+
+/// A condition on an item's next delivery, learned from an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Restriction {
+    /// It may crash workers, and needs the isolation permit.
+    Isolated,
+    /// It timed out, and needs a worker that is not stalled.
+    Responsive,
+    /// It needs a worker that accepts its size.
+    Large { size: ItemSize, hub_limit: usize },
+}
+
+impl LaneKey {
+    /// The name under which an operator can limit this lane.
+    pub(super) fn activity(&self) -> Option<&str> {
+        (self.kind == Kind::Activity && self.name != ISOLATION).then_some(self.name.as_str())
+    }
+
+    pub(super) fn is_isolated(&self) -> bool {
+        self.restriction == Some(Restriction::Isolated)
+    }
+
+    fn is_blocked_by(&self, exhausted: &BTreeSet<String>) -> bool {
+        self.activity().is_some_and(|name| exhausted.contains(name))
+            || self.is_isolated() && exhausted.contains(ISOLATION)
+    }
 }
 
 impl Taker {
     fn accepts(&self, key: &LaneKey) -> bool {
-        key.whose.includes(&self.site, &self.app) && self.takes((key.kind, &key.name, &key.version))
+        let is_suitable = match key.restriction {
+            None | Some(Restriction::Isolated) => true,
+            Some(Restriction::Responsive) => !self.is_stalled,
+            Some(Restriction::Large { size, hub_limit }) => self.size.fits(size, hub_limit),
+        };
+        let rejected = self.rejects.of(key.kind).get(&key.name);
+        is_suitable
+            && !rejected.is_some_and(|versions| versions.contains(&key.version))
+            && key.whose.includes(&self.site, &self.app)
+            && self.takes((key.kind, &key.name, &key.version))
     }
 
     /// Whether it accepts this kind, name and version, regardless of owner.
@@ -45,10 +86,6 @@ impl Taker {
         self.filter.accepts(kind, name, version) && !lacked.is_some_and(|lacked| lacked.contains(version))
     }
 }
-
-/// Where an item stands in its lane: the lowest is next.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(i64);
 
 /// Which end of a lane an item goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +99,9 @@ pub(super) enum End {
 #[derive(Debug)]
 struct Lane {
     key: LaneKey,
-    waiting: BTreeMap<Place, ItemId>,
+    waiting: FairQueue<ItemId>,
+    /// A quota is exhausted, so no worker gets its items.
+    is_blocked: bool,
     /// Items of this lane in any state. The lane is removed with the last one.
     members: usize,
     /// The classes whose filter accepts this lane.
@@ -77,7 +116,7 @@ struct Lane {
 struct Class {
     taker: Taker,
     members: usize,
-    /// Lanes with waiting items that this class accepts.
+    /// Unblocked lanes with waiting items that this class accepts.
     ready: PerKind<BTreeSet<LaneId>>,
     /// Members with a free slot.
     free: PerKind<BTreeSet<StreamId>>,
@@ -88,26 +127,41 @@ struct Class {
 }
 
 /// A worker, and what it has of each kind.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Stream {
     pub(super) class: ClassId,
     pub(super) limits: PerKind<u32>,
     /// Of all kinds together.
     pub(super) at_once: u32,
     pub(super) used: PerKind<u32>,
+    /// It takes nothing new, so that a suspect runs alone.
+    pub(super) is_reserved: bool,
+    /// Activity slots held by deliveries that timed out.
+    pub(super) overdue: u32,
+    /// Activity slots beyond `limits`.
+    pub(super) spare: u32,
+    /// Highest delivery sequence number among its completed activities.
+    pub(super) completed: u64,
+    /// When its internal activity queue last advanced.
+    pub(super) advanced_at: Duration,
+    /// Deliveries from this sequence number on were reported to be behind another node's activities.
+    pub(super) queued_from: Option<u64>,
 }
 
 impl Stream {
     /// Whether it could have another of `kind`.
     pub(super) fn has_slot(&self, kind: Kind) -> bool {
         let PerKind { turns, activities, batches } = self.used;
-        self.used.of(kind) < self.limits.of(kind) && turns + activities + batches < self.at_once
+        let spare = if kind == Kind::Activity { self.spare } else { 0 };
+        !self.is_reserved
+            && *self.used.of(kind) < self.limits.of(kind).saturating_add(spare)
+            && turns + activities + batches < self.at_once
     }
 }
 
 /// All lanes and classes.
 ///
-/// Invariant: a lane with waiting items has no class with a free member; whatever could be matched
+/// Invariant: an unblocked lane with waiting items has no class with a free member; whatever could be matched
 /// is matched at once. A lane that is short of work has more than half of what waited when it was full.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
@@ -121,6 +175,8 @@ pub(super) struct Lanes {
     lengths: BTreeSet<(usize, LaneId)>,
     /// Partitions that are to offer again what found no room.
     missed: BTreeSet<PartitionId>,
+    /// Quotas that allow no further delivery.
+    exhausted: BTreeSet<String>,
     next_id: u64,
 }
 
@@ -133,6 +189,18 @@ fn next_around<T: Ord + Copy>(set: &BTreeSet<T>, turn: &mut T, avoid: Option<T>)
 }
 
 impl Lane {
+    fn update_ready(&self, id: LaneId, classes: &mut BTreeMap<ClassId, Class>) {
+        for class in &self.classes {
+            let Some(class) = classes.get_mut(class) else { continue };
+            let ready = class.ready.of_mut(self.key.kind);
+            let _ = if self.is_ready() { ready.insert(id) } else { ready.remove(&id) };
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        !self.is_blocked && !self.waiting.is_empty()
+    }
+
     /// The next worker with a free slot, at a site if one is named. Classes take turns, and within a class its
     /// workers.
     fn next_worker(
@@ -176,8 +244,9 @@ impl Lanes {
         let accepts = self.classes.iter().filter(|(_, class)| class.taker.accepts(&key));
         let classes = accepts.map(|(id, _)| *id).collect();
         self.lane_ids.insert(key.clone(), id);
-        let (waiting, short) = (BTreeMap::new(), BTreeSet::new());
-        self.lanes.insert(id, Lane { key, waiting, members: 1, classes, short, full: 0 });
+        let (waiting, short) = (FairQueue::default(), BTreeSet::new());
+        let is_blocked = key.is_blocked_by(&self.exhausted);
+        self.lanes.insert(id, Lane { key, waiting, is_blocked, members: 1, classes, short, full: 0 });
         id
     }
 
@@ -193,23 +262,22 @@ impl Lanes {
     }
 
     /// Puts an item in its lane, to wait; where it stands there.
-    pub(super) fn wait(&mut self, id: LaneId, item: ItemId, end: End) -> Place {
+    pub(super) fn wait(&mut self, id: LaneId, item: ItemId, end: End, flow: Option<Flow>) -> Place {
         let Some(lane) = self.lanes.get_mut(&id) else { return Place::default() };
+        let before = lane.waiting.len();
         let place = match end {
-            End::Front => lane.waiting.first_key_value().map_or(0, |(Place(first), _)| first - 1),
-            End::Back => lane.waiting.last_key_value().map_or(0, |(Place(last), _)| last + 1),
+            End::Front => lane.waiting.push_front(item),
+            End::Back => lane.waiting.push_back(item, flow),
         };
-        lane.waiting.insert(Place(place), item);
-        let before = lane.waiting.len() - 1;
         self.measure(id, before);
-        Place(place)
+        place
     }
 
     /// Takes a waiting item out of its lane.
     pub(super) fn withdraw(&mut self, id: LaneId, place: Place) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let before = lane.waiting.len();
-        lane.waiting.remove(&place);
+        lane.waiting.remove(place);
         self.measure(id, before);
     }
 
@@ -224,11 +292,7 @@ impl Lanes {
             self.lengths.insert((length, id));
         }
         if (length == 0) != (before == 0) {
-            for class in &lane.classes {
-                let Some(class) = self.classes.get_mut(class) else { continue };
-                let ready = class.ready.of_mut(kind);
-                let _ = if length > 0 { ready.insert(id) } else { ready.remove(&id) };
-            }
+            lane.update_ready(id, &mut self.classes);
         }
         if length <= lane.full / 2 {
             self.missed.append(&mut lane.short);
@@ -243,8 +307,7 @@ impl Lanes {
     /// The lane in which most items wait, how many, and the last of them.
     pub(super) fn longest(&self) -> Option<(usize, LaneId, ItemId)> {
         let (length, id) = self.lengths.last()?;
-        let (_, last) = self.lanes.get(id)?.waiting.last_key_value()?;
-        Some((*length, *id, *last))
+        Some((*length, *id, self.lanes.get(id)?.waiting.last()?))
     }
 
     /// Work of a partition found no room in a lane, where so many wait. Once half of them are gone it is offered
@@ -271,7 +334,7 @@ impl Lanes {
     /// A worker for an item of this lane, another than `avoid` where there is one, and at the site that comes
     /// first where one does.
     pub(super) fn worker_for(&mut self, id: LaneId, avoid: Option<StreamId>) -> Option<StreamId> {
-        let lane = self.lanes.get_mut(&id)?;
+        let lane = self.lanes.get_mut(&id).filter(|lane| !lane.is_blocked)?;
         let first = lane.key.whose.first.clone();
         let at_first = first.and_then(|site| lane.next_worker(&mut self.classes, (avoid, Some(&site))));
         at_first.or_else(|| lane.next_worker(&mut self.classes, (avoid, None)))
@@ -286,11 +349,58 @@ impl Lanes {
             (*turn, *end) = (*ready.first()?, *ready.last()?);
         }
         let id = *turn;
+        self.pop(id)
+    }
+
+    /// Takes the next item out of a lane.
+    pub(super) fn pop(&mut self, id: LaneId) -> Option<ItemId> {
         let lane = self.lanes.get_mut(&id)?;
         let before = lane.waiting.len();
-        let (_, item) = lane.waiting.pop_first()?;
+        let item = lane.waiting.pop()?;
         self.measure(id, before);
         Some(item)
+    }
+
+    /// The lanes that a quota covers.
+    pub(super) fn of_quota(&self, quota: &str) -> Vec<LaneId> {
+        if quota == ISOLATION {
+            return self.lane_ids.iter().filter(|(key, _)| key.is_isolated()).map(|(_, id)| *id).collect();
+        }
+        let (name, version, whose) = (quota.to_owned(), String::new(), Whose::default());
+        let lanes =
+            self.lane_ids.range(LaneKey { kind: Kind::Activity, name, version, whose, restriction: None }..);
+        lanes.take_while(|(key, _)| key.activity() == Some(quota)).map(|(_, id)| *id).collect()
+    }
+
+    /// Blocks or unblocks a quota's lanes. After unblocking, the caller must match their items.
+    pub(super) fn set_exhausted(&mut self, quota: &str, is_exhausted: bool) {
+        if self.exhausted.contains(quota) == is_exhausted {
+            return;
+        }
+        let _ =
+            if is_exhausted { self.exhausted.insert(quota.to_owned()) } else { self.exhausted.remove(quota) };
+        for id in self.of_quota(quota) {
+            let Some(lane) = self.lanes.get_mut(&id) else { continue };
+            lane.is_blocked = lane.key.is_blocked_by(&self.exhausted);
+            lane.update_ready(id, &mut self.classes);
+        }
+    }
+
+    pub(super) fn is_blocked(&self, id: LaneId) -> bool {
+        self.lanes.get(&id).is_some_and(|lane| lane.is_blocked)
+    }
+
+    /// Whether a connected worker would accept the lane's items under this restriction.
+    pub(super) fn is_served_with(&self, id: LaneId, restriction: Restriction) -> bool {
+        let Some(lane) = self.lanes.get(&id) else { return false };
+        let key = LaneKey { restriction: Some(restriction), ..lane.key.clone() };
+        self.classes.values().any(|class| class.taker.accepts(&key))
+    }
+
+    /// The size limits of these workers.
+    pub(super) fn size_limits(&self, whose: &Whose) -> Vec<SizeLimit> {
+        let takers = self.classes.values().map(|class| &class.taker);
+        takers.filter(|taker| whose.includes(&taker.site, &taker.app)).map(|taker| taker.size).collect()
     }
 
     /// The class of a worker, with one more member.
@@ -314,7 +424,7 @@ impl Lanes {
         for (lane_id, lane) in &mut self.lanes {
             if class.taker.accepts(&lane.key) {
                 lane.classes.push(id);
-                if !lane.waiting.is_empty() {
+                if lane.is_ready() {
                     class.ready.of_mut(lane.key.kind).insert(*lane_id);
                 }
             }
@@ -430,7 +540,7 @@ impl Lanes {
             assert!(lane.short.is_empty() || length > lane.full / 2, "{:?} is not refilled", lane.key);
             for class in &lane.classes {
                 let class = &self.classes[class];
-                let waiting = !lane.waiting.is_empty();
+                let waiting = lane.is_ready();
                 assert_eq!(class.ready.of(lane.key.kind).contains(id), waiting, "ready of {:?}", lane.key);
                 assert!(
                     !waiting || class.free.of(lane.key.kind).is_empty(),

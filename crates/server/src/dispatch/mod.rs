@@ -1,7 +1,8 @@
 //! Dispatches work items from partitions to workers with free slots. There is one dispatcher per task hub.
 //!
 //! - `offer`: offers and their outcomes.
-//! - `filter`, `lanes`: worker filters and queues.
+//! - `filter`, `lanes`, `fair_queue`: worker filters and queues.
+//! - `quota`: divides cluster-wide limits among nodes. `size`: work item size limits.
 //! - `matcher`: the matching state machine.
 //! - `shell`: the public API, [`Dispatch`]. `shell::delivery`: [`Grant`] and [`WorkerStream`].
 //! - `other_apps`: workers of non-owner apps.
@@ -10,6 +11,7 @@
 //! All of this state may be lost at any time, because partitions offer their work again
 //! (`docs/internals/dispatch.md`).
 
+mod fair_queue;
 mod filter;
 mod lanes;
 mod matcher;
@@ -17,7 +19,9 @@ mod offer;
 mod options;
 mod other_apps;
 mod owner;
+mod quota;
 mod shell;
+mod size;
 mod token;
 mod work_item;
 
@@ -29,6 +33,8 @@ pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;
 pub use other_apps::{OtherAppWorkers, WorkerAdmission};
 pub use owner::Owner;
+pub use quota::Coordinator;
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
+pub use size::{ITEM_BYTES_MAX, ITEM_BYTES_MIN, SizeCheck};
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

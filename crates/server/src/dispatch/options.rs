@@ -4,10 +4,6 @@
 
 use std::time::Duration;
 
-use engine::id::NodeId;
-
-use crate::transport::frame::WORK_BYTES_MAX;
-
 /// What an operator may set (`work.*` in the configuration).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
@@ -20,7 +16,7 @@ pub struct Options {
     pub items_max: usize,
     /// How often an item is handed out before it is given up as harmful.
     pub attempts_max: u32,
-    /// Bytes of a work item: what the workers take in one message.
+    /// Bytes of a work item, unless its worker or hub sets a limit.
     pub item_bytes_max: usize,
     /// How often in a row an item is handed out again at once when its worker goes away.
     pub attempts_at_once: u32,
@@ -59,11 +55,6 @@ impl Options {
     pub(super) fn backoff(&self, setbacks: u32) -> Duration {
         let factor = 2u32.saturating_pow(setbacks.min(16));
         self.backoff_min.saturating_mul(factor).min(self.backoff_max)
-    }
-
-    /// Bytes of a work item for a worker that is connected to another node, or to this one.
-    pub(super) fn item_bytes_for(&self, node: Option<NodeId>) -> usize {
-        self.item_bytes_max.min(node.map_or(usize::MAX, |_| WORK_BYTES_MAX))
     }
 
     /// The slots a worker gets that asked for `asked`.

@@ -23,6 +23,7 @@ use super::budget::DiskRoom;
 use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
 use super::request_counts::Counted;
 use crate::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
+use crate::node::limits::Addition;
 use crate::node::queued::QueueRequest;
 use crate::observe::codes;
 use crate::observe::metrics::HubMetrics;
@@ -194,6 +195,9 @@ impl Hub {
     /// Asks the instance's partition; answers once the outcome is committed, or the command is queued where
     /// the caller has a [`QueueRequest`].
     pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
+        if let Some(addition) = Addition::of(&command) {
+            Box::pin(self.check_deliverable(instance, addition)).await?;
+        }
         let mut open = Open { hub: self, instance, begun: self.begun(&command) };
         let told = match QueueRequest::now() {
             None => self.ask_now(instance, command).await,

@@ -484,6 +484,7 @@ impl Node {
 
     pub(super) async fn open_hub(&self, view: &HubView) -> Result<Arc<Hub>, HubError> {
         let _changing = self.changing_hubs.lock().await;
+        self.apply_limits(view);
         // A restore has given the name to this hub. Hub ids only rise.
         if view.origin.is_some()
             && let Some(replaced) = self.open_hub_named(&view.name).filter(|open| open.id < view.id)
@@ -568,6 +569,7 @@ impl Node {
             signals: one_for_each(view.partitions),
             strangers: OtherAppWorkers::default(),
         });
+        links.dispatch.set_limits(&view.limits);
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());
         self.serve(view, key, links, routes.iter().map(member).collect())
     }

@@ -17,6 +17,7 @@ pub mod hub;
 mod hub_tasks;
 mod hubs;
 pub mod layout;
+mod limits;
 mod locks;
 mod maintenance;
 mod member;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::catalog;
-use engine::id::{HubId, Lineage};
+use engine::id::{EntityId, HubId, InstanceId, Lineage};
 use engine::partition::maintenance::{cursors, parked_messages};
 use engine::partition::{feed, schedules, singletons, view};
 use engine::rows::{Key, Needs, Range, WorkingSet};
@@ -20,7 +20,7 @@ use super::core::{Halt, Partition};
 use super::loading;
 use super::machine::Machine;
 use super::messages::{Query, QueryResult, ReplicationProgress};
-use crate::dispatch::{Item, Work, WorkerCoverage};
+use crate::dispatch::{Item, SizeCheck, Work, WorkerCoverage};
 
 /// Nodes of one catalog that are listed: all that there may be.
 const NODES_MAX: usize = catalog::NODES_MAX as usize;
@@ -40,12 +40,21 @@ impl Partition {
     /// way must come back as [`super::messages::Event::Damaged`], so that the partition halts in its step, where those
     /// who wait are told.
     pub fn build(&mut self, work: &Work, now: Timestamp) -> Result<Option<Item>, Halt> {
+        self.build_within(work, now, view::TurnBudget::inline(self.tuning.work_item_bytes))
+    }
+
+    /// Like [`Self::build`], but within one worker's size limit.
+    pub(super) fn build_within(
+        &mut self,
+        work: &Work,
+        now: Timestamp,
+        budget: view::TurnBudget,
+    ) -> Result<Option<Item>, Halt> {
         let Some(epoch) = self.leads().filter(|_| !self.is_frozen()) else { return Ok(None) };
         match work {
             Work::Turn { instance } => {
                 let at = self.last_stamp().max(now);
-                let bytes_max = self.tuning.work_item_bytes;
-                let turn = self.see(|rows| view::turn(rows, instance, epoch, at, bytes_max))?;
+                let turn = self.see(|rows| view::turn_within(rows, instance, epoch, at, budget))?;
                 Ok(turn.map(|turn| Item::Turn(turn, epoch)))
             }
             Work::Activity { key } => {
@@ -187,7 +196,25 @@ impl Partition {
         let limit = usize::try_from(asked.open_max).unwrap_or(0);
         let counted = (limit > 0).then(|| self.see(|rows| view::open_work(rows, limit)));
         let committed = Some(self.committed().into());
-        Ok(WorkerCoverage { behind, open: counted.transpose()?, committed, ..asked.clone() })
+        let size = asked.size.as_ref().map(|check| self.measure(check)).transpose()?;
+        Ok(WorkerCoverage { behind, open: counted.transpose()?, committed, size, ..asked.clone() })
+    }
+
+    fn measure(&mut self, check: &SizeCheck) -> Result<SizeCheck, Halt> {
+        let stored = match (EntityId::parse(&check.target), InstanceId::parse(&check.target)) {
+            (Ok(entity), _) => {
+                let entity = self.see(|rows| view::entity(rows, &entity, false))?;
+                Some(entity.and_then(|entity| entity.state_bytes).map_or(0, |bytes| bytes as usize))
+            }
+            // The history does not count for a worker that streams it.
+            (Err(_), Ok(instance)) => {
+                let enough = if check.streaming_limit == check.limit { 0 } else { check.limit };
+                let enough = usize::try_from(enough).unwrap_or(usize::MAX);
+                self.see(|rows| view::turn_bytes(rows, &instance, enough))?
+            }
+            (Err(_), Err(_)) => None,
+        };
+        Ok(SizeCheck { stored: stored.map(|bytes| bytes as u64), ..check.clone() })
     }
 
     /// What the rows say of the partition as a whole, entries that are only proposed included.

@@ -332,7 +332,7 @@ impl EffectExecutor {
             return drop(grant);
         }
         let Some(grant) = grant.when_read() else { return };
-        match partition.build(work, now) {
+        match partition.build_within(work, now, grant.turn_budget()) {
             Ok(Some(item)) => {
                 if let Some(stuck) = grant.deliver(item) {
                     let request = Request::Partition(stuck);

@@ -125,6 +125,13 @@ pub enum Unavailable {
         /// What fits.
         bytes_max: usize,
     },
+    /// Nothing was changed: no worker could receive the event or signal, so its target would be stuck.
+    #[error(
+        "with the target's history or state, the request needs a work item of {bytes} bytes, but workers accept \
+         {bytes_max}; send less data, or raise the workers' gRPC receive limit and `outlast hub limit HUB \
+         --max-work-item`; nothing was changed"
+    )]
+    Undeliverable { bytes: usize, bytes_max: usize },
     /// It may have happened or not: the wait was over, leadership ended, or the disk filled up.
     #[error(
         "outcome unknown after a timeout, leader change or full disk; the request may or may not have been \

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use engine::catalog::LIMITS_SINCE;
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
 use platform::entropy::Entropy;
 use prometheus_client::metrics::gauge::Gauge;
@@ -24,7 +25,7 @@ use super::routing::{Key, Rank, Routing};
 use super::served_hub::ServedHub;
 use super::work::{Items, WorkerRegistry, given_back, hubs_of};
 use crate::auth::{Action, Principal, Resource, authorize};
-use crate::dispatch::{Dispatch, Token, Worker};
+use crate::dispatch::{Dispatch, HandOutId, Token, Worker};
 use crate::observe::codes;
 use crate::partition::address::{Address, Waiting};
 use crate::partition::mailbox::Admission;
@@ -32,7 +33,7 @@ use crate::partition::messages::{Event, Unavailable};
 use crate::partition::serving::Serving;
 use crate::partition::watch::Until;
 use crate::transport::edition::Agreed;
-use crate::transport::frame::{Call, Frame, GivenBack, Kind, Leads};
+use crate::transport::frame::{Call, Frame, GivenBack, Kind, Leads, QueueAdvanced, Quotas};
 use crate::transport::links::{FrameHandler, Links, Peer};
 
 /// A node's state for forwarding calls and work to and from its peers.
@@ -233,9 +234,29 @@ impl Gateway {
         Arc::clone(&self.post.alarm)
     }
 
-    /// Sends what has found no room. To be called a while after each [alarm](Self::alarm).
+    /// Sends buffered frames and due quota requests. To be called a while after each [alarm](Self::alarm).
     pub fn catch_up(&self) {
         self.post.catch_up();
+        let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
+        let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
+        drop(served);
+        for dispatch in hubs.iter().map(|hub| hub.dispatch()).filter(|dispatch| !dispatch.is_closed()) {
+            let Some((node, usage)) = dispatch.quota_request() else { continue };
+            if self.agreed().edition() >= LIMITS_SINCE {
+                self.send(node, Kind::QuotaRequest(usage));
+            } else {
+                // No limits exist yet, and each node isolates its own crash suspects.
+                dispatch.refresh_quotas_locally();
+            }
+        }
+    }
+
+    fn grant_quotas(&self, node: NodeId, usage: &Quotas) {
+        if let Some(reply) =
+            self.hub(HubId(usage.hub)).and_then(|hub| hub.dispatch().grant_quotas(node, usage))
+        {
+            self.send(node, Kind::QuotaGrant(reply));
+        }
     }
 
     /// Connects a worker of a hub, wherever its partitions are led.
@@ -257,7 +278,15 @@ impl Gateway {
     /// An answer came through a node. Its worker may be connected to another, behind a load balancer: there it has a
     /// slot again.
     fn came_through(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
-        self.desk.answered(token);
+        let limiter = self.desk.answered(token).filter(|_| dispatch.has_timeouts());
+        // Each node sees only its own deliveries, and would take time in the worker's queue for running time.
+        for (to, hand_out) in limiter.into_iter().flat_map(|limiter| limiter.queued_behind(token)) {
+            if to == self.me {
+                dispatch.queue_advanced(hand_out);
+            } else if self.agreed().edition() >= LIMITS_SINCE {
+                self.send(to, Kind::QueueAdvanced(QueueAdvanced { hub: token.hub.0, hand_out: hand_out.0 }));
+            }
+        }
         if let Some(holder) = dispatch.holder(token).filter(|holder| *holder != node) {
             let (hub, token) = (token.hub.0, dispatch.sign(token));
             self.send(holder, Kind::GivenBack(GivenBack { hub, token, ..GivenBack::default() }));
@@ -267,7 +296,17 @@ impl Gateway {
     /// Divides the slots of a hub's workers among those who lead its partitions now.
     pub(super) fn divide(&self, hub: HubId) {
         if !self.is_alone() {
-            self.desk.divide(self.me, hub, || self.routing.leaders(hub), &self.post);
+            let served = self.hub(hub);
+            let leaders = || {
+                let leaders = self.routing.leaders(hub);
+                if let Some(served) = &served {
+                    served
+                        .dispatch()
+                        .set_coordinator(self.routing.coordinator(hub), !leaders.nodes.is_empty());
+                }
+                leaders
+            };
+            self.desk.divide(self.me, hub, leaders, &self.post);
         }
     }
 
@@ -479,6 +518,11 @@ impl FrameHandler for Gateway {
                 }
                 given_back(hub, &back);
             }),
+            Some(Kind::QuotaRequest(usage)) => self.grant_quotas(from, &usage),
+            Some(Kind::QuotaGrant(it)) => self.with_hub(it.hub, |hub| hub.dispatch().quotas_granted(&it)),
+            Some(Kind::QueueAdvanced(it)) => {
+                self.with_hub(it.hub, |hub| hub.dispatch().queue_advanced(HandOutId(it.hand_out)));
+            }
             Some(Kind::Watch(watch)) => {
                 let until = if watch.until_ended { Until::Ended } else { Until::Changed };
                 let watched = |hub: &ServedHub, id: &InstanceId| hub.watchers().watch_from(from, id, until);

@@ -61,6 +61,8 @@ struct Inner {
     /// Items that the worker holds, by dispatching node, in delivery order.
     out: BTreeMap<NodeId, PerKind<BTreeSet<Out>>>,
     waiting: VecDeque<Item>,
+    /// The latest activities that no completion has overtaken, in delivery order.
+    queued: VecDeque<(NodeId, Out)>,
     /// The last known leader of each partition, with its rank.
     leaders: BTreeMap<PartitionId, (Rank, NodeId)>,
     stream: Option<Waker>,
@@ -76,6 +78,7 @@ impl WorkerLimiter {
             shares: BTreeMap::new(),
             out: BTreeMap::new(),
             waiting: VecDeque::new(),
+            queued: VecDeque::new(),
             leaders: BTreeMap::new(),
             stream: None,
             is_behind: false,
@@ -162,6 +165,25 @@ impl WorkerLimiter {
         }
     }
 
+    /// Each node's first activity that may have been waiting for this completed one.
+    pub(super) fn queued_behind(&self, token: &Token) -> BTreeMap<NodeId, HandOutId> {
+        let (completed, mut first) = (Out::from(token), BTreeMap::new());
+        if completed.kind != Kind::Activity {
+            return first;
+        }
+        let mut inside = self.lock();
+        if let Some(position) = inside.queued.iter().position(|(_, out)| *out == completed) {
+            inside.queued.drain(..=position);
+        }
+        let waiting = inside.waiting.iter().filter_map(|item| Some((item.from, item.out?)));
+        for (node, out) in inside.queued.iter().copied().chain(waiting) {
+            if out.kind == Kind::Activity {
+                first.entry(node).or_insert(out.hand_out);
+            }
+        }
+        first
+    }
+
     /// Whether other nodes should pause until the worker has read the waiting items.
     pub(super) fn is_behind(&self) -> bool {
         self.lock().is_behind
@@ -188,6 +210,13 @@ impl WorkerLimiter {
         };
         if let Some(out) = item.out {
             inside.out.entry(item.from).or_default().of_mut(out.kind).insert(out);
+            if out.kind == Kind::Activity {
+                // One more, because a completion frees its slot before `queued_behind` looks for it.
+                if inside.queued.len() > inside.slots.activities as usize {
+                    inside.queued.pop_front();
+                }
+                inside.queued.push_back((item.from, out));
+            }
         }
         Some(item.bytes)
     }

@@ -159,6 +159,7 @@ impl<A> Going<'_, A> {
             | Unavailable::Halted(_)
             | Unavailable::Frozen
             | Unavailable::DiskFull
+            | Unavailable::Undeliverable { .. }
             | Unavailable::TooLarge { .. } => false,
         }
     }

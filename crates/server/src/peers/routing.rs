@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use engine::id::{Epoch, HubId, NodeId, PartitionId};
 use tokio::sync::watch;
 
+use crate::dispatch::Coordinator;
 use crate::observe::codes;
 use crate::partition::address::Address;
 use crate::partition::mutants;
@@ -287,6 +288,17 @@ impl Routing {
             }
         }
         leaders
+    }
+
+    /// The node that divides a hub's limits.
+    pub(super) fn coordinator(&self, hub: HubId) -> Coordinator {
+        let inside = self.lock();
+        let mut of_hub = inside.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
+        match of_hub.find_map(|(_, entry)| entry.known.holder.as_ref()) {
+            Some(Holder::Here(_)) => Coordinator::Local,
+            Some(Holder::Node(node)) => Coordinator::Remote(*node),
+            None => Coordinator::Unknown,
+        }
     }
 
     /// All that this node leads.

@@ -164,11 +164,9 @@ impl WorkerRegistry {
     }
 
     /// A worker has answered, through this node or another: it has a slot again.
-    pub(super) fn answered(&self, token: &Token) {
+    pub(super) fn answered(&self, token: &Token) -> Option<Arc<WorkerLimiter>> {
         let holder = self.holders().remove(&Out::from(token));
-        if let Some(gate) = holder {
-            gate.answered(token);
-        }
+        holder.inspect(|gate| gate.answered(token))
     }
 
     fn arrived(
@@ -287,7 +285,8 @@ fn connect_far(
         (false, _) => Past::Inline,
     };
     let (site, app) = (told.site.clone().unwrap_or_default(), told.app.clone());
-    let stream = hub.dispatch().connect_far(Worker { filter, slots, at_once, past, site, app }, from);
+    let worker = Worker { filter, slots, at_once, past, item_bytes_max: told.item_bytes_max, site, app };
+    let stream = hub.dispatch().connect_far(worker, from);
     let slots = stream.slots();
     slots.is(reading);
     let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
@@ -361,6 +360,7 @@ impl Items {
             keeps_code: worker.past == Past::Kept,
             site: Some(worker.site.clone()),
             app: worker.app.clone(),
+            item_bytes_max: worker.item_bytes_max,
             at_once: if worker.at_once == u32::MAX { 0 } else { worker.at_once },
             ..frame::Worker::default()
         };

@@ -17,7 +17,7 @@ pub struct Frame {
     /// What it says; `None`: something of a later version, to be ignored.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110, 130, 131, 132"
     )]
     pub kind: Option<Kind>,
     /// The edition that its sender has heard all nodes to know; 0 from one of edition 3.
@@ -52,6 +52,15 @@ pub enum Kind {
     /// A worker has given an item back, or answered it in a way that cannot be used.
     #[prost(message, tag = "8")]
     GivenBack(GivenBack),
+    /// Reports usage of a hub's limits to its coordinator. From edition 5 on.
+    #[prost(message, tag = "130")]
+    QuotaRequest(Quotas),
+    /// The coordinator's reply.
+    #[prost(message, tag = "131")]
+    QuotaGrant(Quotas),
+    /// A worker has completed an activity ahead of one of the receiver's. From edition 5 on.
+    #[prost(message, tag = "132")]
+    QueueAdvanced(QueueAdvanced),
     /// Subscribes to changes of an instance.
     #[prost(message, tag = "9")]
     Watch(Watch),
@@ -221,6 +230,51 @@ pub struct Worker {
     /// Enough waits for it at the sender: no more is to be built for now. An older node passes over it.
     #[prost(bool, tag = "12")]
     pub is_behind: bool,
+    /// The largest work item that it accepts, if known. An edition 4 node applies its own limit.
+    #[prost(uint32, optional, tag = "130")]
+    pub item_bytes_max: Option<u32>,
+}
+
+/// A node's usage of a hub's limits, or the shares granted to it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Quotas {
+    #[prost(uint32, tag = "1")]
+    pub hub: u32,
+    /// Matches a reply to its request.
+    #[prost(uint64, tag = "2")]
+    pub request: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub quotas: Vec<Quota>,
+}
+
+/// A node's share of one limit. A reply sets only `name`, `permits` and `starts`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Quota {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// How many activities the node may run at once.
+    #[prost(uint32, tag = "2")]
+    pub permits: u32,
+    /// Unspent starts in a request, additional ones in a reply.
+    #[prost(uint32, tag = "3")]
+    pub starts: u32,
+    #[prost(uint32, tag = "4")]
+    pub running: u32,
+    /// Waiting activities that a connected worker accepts.
+    #[prost(uint32, tag = "5")]
+    pub waiting: u32,
+    /// The recent peak of running and waiting activities together.
+    #[prost(uint32, tag = "6")]
+    pub demand: u32,
+}
+
+/// The receiver's first delivery that may still be queued in its worker.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct QueueAdvanced {
+    #[prost(uint32, tag = "1")]
+    pub hub: u32,
+    #[prost(uint64, tag = "2")]
+    pub hand_out: u64,
 }
 
 /// See [`Worker::worker`].

@@ -121,10 +121,10 @@ async fn values_that_together_are_more_than_a_work_item_hold_the_instance_with_t
     let mut client = bench.client.clone();
     client.start_instance(start("a", large("i", 3 << 20))).await.expect("it starts");
     let (_, token) = worker.turn().await;
-    worker.answer(&token, Vec::new()).await.expect("accepted");
-    let raise =
-        proto::RaiseEventRequest { instance_id: "a".into(), name: "go".into(), input: large("e", 3 << 20) };
-    client.raise_event(raise).await.expect("it is kept");
+    let task = Asked::ScheduleTask(proto::ScheduleTaskAction { name: "fetch".into(), ..Default::default() });
+    worker.answer(&token, vec![task]).await.expect("accepted");
+    let (_, token) = worker.activity().await;
+    worker.answer_activity(&token, &"r".repeat(3 << 20)).await.expect("accepted");
     let hub = bench.node.hub("default").await.expect("the hub");
     let id = InstanceId::parse("a").expect("an id");
     let reason = loop {

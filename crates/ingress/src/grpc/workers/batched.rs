@@ -54,7 +54,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, St
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
     let shared = Arc::clone(&call.shared);
-    let items = stream::open(call, opening, keeps).await?;
+    let items = stream::open(call, opening, keeps, Some(server::dispatch::ITEM_BYTES_MAX)).await?;
     let answering = FuturesUnordered::new();
     let work = Arc::new(Mutex::new(Work {
         items,

@@ -14,6 +14,7 @@ pub(super) mod batch;
 pub(super) mod batched;
 pub(super) mod dotnet;
 pub(super) mod invalid_utf8;
+mod item_size;
 pub(super) mod message_limit;
 mod older_form;
 mod other_apps;

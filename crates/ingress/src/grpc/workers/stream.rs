@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 
 use super::other_apps::{self, AdmittedWorker};
 use super::tokenless::Tokenless;
-use super::{dotnet, older_form};
+use super::{dotnet, item_size, older_form};
 use crate::grpc::call::Call;
 use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
@@ -45,20 +45,23 @@ pub(in crate::grpc) async fn get_work_items(
     call: Call,
     request: proto::GetWorkItemsRequest,
 ) -> Result<WorkItems, Status> {
-    open(call, request, false).await
+    open(call, request, false, None).await
 }
 
-/// The same. `keeps`: the worker can keep orchestrations' code between their turns.
+/// The same. `keeps`: the worker can keep orchestrations' code between their turns. `default_limit` is its
+/// work item limit unless it declares one.
 pub(super) async fn open(
     call: Call,
     request: proto::GetWorkItemsRequest,
     keeps: bool,
+    default_limit: Option<u32>,
 ) -> Result<WorkItems, Status> {
     if *call.shared.phase.borrow() != Phase::Serving {
         return Err(Shared::stopping());
     }
     let asks_for_nothing = request == proto::GetWorkItemsRequest::default();
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
+    worker.item_bytes_max = item_size::limit_of(&call)?.or(default_limit);
     if keeps && worker.past == Past::Streamed {
         worker.past = Past::Kept;
     }
@@ -120,6 +123,7 @@ fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) ->
             batches: request.max_concurrent_entity_work_items,
         },
         at_once: u32::MAX,
+        item_bytes_max: None,
         past: if request.capabilities.contains(&streaming) { Past::Streamed } else { Past::Inline },
         site,
         app,

@@ -7,6 +7,7 @@ pub(super) mod actions;
 mod filter;
 pub(super) mod hubs;
 pub(super) mod instances;
+mod limits;
 pub(super) mod node;
 mod search;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         actions::routes(),
         hubs::routes(),
         instances::routes(),
+        limits::routes(),
         node::routes(),
         schedules::routes::routes(),
         search::routes(),

@@ -8,6 +8,7 @@ use engine::catalog::{LogPosition, OpenWork, Party};
 use engine::id::PartitionId;
 
 use super::{Kind, LaneKey, Matcher, State, Whose};
+use crate::dispatch::size::SizeCheck;
 
 /// A query to a partition's leader, which fills in the result fields and returns it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -42,6 +43,9 @@ pub struct WorkerCoverage {
     /// Result: the partition's commit position.
     #[prost(message, optional, tag = "10")]
     pub committed: Option<LogPosition>,
+    /// Asks about work item sizes instead. An edition 4 leader drops it.
+    #[prost(message, optional, tag = "130")]
+    pub size: Option<SizeCheck>,
 }
 
 /// Work of one name and version.
@@ -88,6 +92,9 @@ impl From<Kind> for NeededKind {
 impl Matcher {
     /// Fills in the result fields about workers.
     pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
+        if let Some(check) = &mut fitness.size {
+            return self.report_size_limits(partition, check);
+        }
         let mut needed: BTreeSet<Needed> = std::mem::take(&mut fitness.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {
             let Some((LaneKey { kind, name, version, .. }, _)) = self.lanes.key(item.lane) else { continue };

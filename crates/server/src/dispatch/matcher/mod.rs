@@ -14,10 +14,15 @@
 mod cleanup;
 mod coverage;
 mod eviction;
+mod isolation;
+mod limits;
 mod ownership;
 mod reassignment;
+mod rejections;
+mod restrictions;
 mod status;
 mod sticky;
+mod timeouts;
 
 pub use coverage::{Needed, NeededKind, WorkerCoverage};
 pub use reassignment::NAME_UNSAID;
@@ -27,14 +32,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::{LeasePolicy, WorkerGrant};
+use engine::catalog::{ActivityLimit, LeasePolicy, WorkerGrant};
 use engine::id::{Epoch, PartitionId};
 
+use self::isolation::Isolation;
+use self::limits::Limits;
 use self::sticky::{Code, StickyWorker};
+use self::timeouts::Timer;
+use super::fair_queue::{Flow, Place};
 use super::filter::{Taker, Trusted, Whose};
-use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Place, Stream, StreamId};
+use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work};
 use super::options::Options;
+use super::quota::ISOLATION;
+use super::size::SizeLimit;
 use crate::dispatch::Owner;
 
 /// Identifies a delivery within a process. Together with the epoch, which no other process shares, it is
@@ -62,6 +73,8 @@ pub(super) struct Assignment {
     pub(super) attempt: u32,
     /// The worker has the orchestration cached from the previous turn.
     pub(super) goes_on: bool,
+    /// The activity exceeded this timeout, and is failed instead of delivered.
+    pub(super) timed_out: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +97,9 @@ struct Item {
     state: State,
     attempts: u32,
     setbacks: u32,
+    /// Workers that disconnected while holding it among other items, or in isolation.
+    losses: u32,
+    timeouts: u8,
     /// Number of times that workers abandoned it.
     given_back: u32,
     /// The worker that last abandoned it or timed out.
@@ -104,6 +120,11 @@ struct HandOut {
     code: Code,
     /// Set once it is delivered.
     out: Option<(Epoch, Duration)>,
+    /// Orders deliveries, which partitions build in any order.
+    sequence: u64,
+    timer: Timer,
+    /// The activity limit that it counts against.
+    quota: Option<Arc<str>>,
 }
 
 /// The work items, deliveries and workers of one task hub.
@@ -132,6 +153,16 @@ pub(super) struct Matcher {
     grants: Arc<[WorkerGrant]>,
     /// Invariant: the number of hand-outs of each kind.
     handed_out: PerKind<usize>,
+    limits: Limits,
+    isolation: Option<Isolation>,
+    /// Items in restricted lanes, and since when the restriction has blocked each.
+    restricted: BTreeMap<ItemId, Duration>,
+    /// Workers with remembered rejections, and when those expire.
+    rejecting: BTreeMap<StreamId, Duration>,
+    /// Of the last worker that disconnected.
+    last_size_limit: Option<SizeLimit>,
+    /// Other nodes dispatch to the same workers.
+    is_shared: bool,
     redelivered: u64,
     next_id: u64,
     next_check: Duration,
@@ -140,7 +171,13 @@ pub(super) struct Matcher {
 
 impl Matcher {
     pub(super) fn new(options: Options) -> Self {
-        Self { options, ..Self::default() }
+        let mut matcher = Self { options, ..Self::default() };
+        matcher.add_limit(ActivityLimit {
+            name: ISOLATION.to_owned(),
+            max_concurrent: Some(1),
+            ..ActivityLimit::default()
+        });
+        matcher
     }
 
     pub(super) fn take_actions(&mut self) -> Vec<Action> {
@@ -164,7 +201,7 @@ impl Matcher {
         }
         let kind = offer.work.kind();
         let whose = self.whose(offer.partition, kind, &offer.name);
-        let key = LaneKey { kind, name: offer.name, version: offer.version, whose };
+        let key = LaneKey { kind, name: offer.name, version: offer.version, whose, restriction: None };
         let lane = self.lanes.join_lane(key);
         if !self.make_room(lane, offer.partition) {
             return self.lanes.leave_lane(lane);
@@ -182,6 +219,8 @@ impl Matcher {
             state: State::Waiting,
             attempts: 0,
             setbacks: 0,
+            losses: 0,
+            timeouts: 0,
             given_back: 0,
             avoid: None,
             keeper,
@@ -202,10 +241,11 @@ impl Matcher {
             self.free(hand_out);
             return false;
         }
+        let sequence = self.id();
         let (Some(item), Some(out)) = (self.items.get_mut(&id), self.hand_outs.get_mut(&hand_out)) else {
             return false;
         };
-        out.out = Some((epoch, self.now));
+        (out.out, out.sequence) = (Some((epoch, self.now)), sequence);
         item.state = State::Out { hand_out };
         item.again = false;
         true
@@ -262,7 +302,7 @@ impl Matcher {
     pub(super) fn connect(&mut self, taker: Taker, limits: PerKind<u32>, at_once: u32) -> StreamId {
         let id = StreamId(self.id());
         let class = self.lanes.join_class(taker);
-        self.streams.insert(id, Stream { class, limits, at_once, used: PerKind::default() });
+        self.streams.insert(id, Stream { class, limits, at_once, ..Stream::default() });
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
         id
@@ -272,6 +312,7 @@ impl Matcher {
     pub(super) fn resize(&mut self, id: StreamId, limits: PerKind<u32>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.limits = limits;
+        stream.spare = stream.spare.min(limits.activities);
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
     }
@@ -279,18 +320,13 @@ impl Matcher {
     /// Removes a worker and redelivers its items.
     pub(super) fn disconnect(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(&id) else { return };
+        self.last_size_limit = self.lanes.taker(stream.class).map(|taker| taker.size);
         self.lanes.leave_class(stream.class, id);
         self.forget_keepers(|keeper| keeper.stream == id);
         self.end_pauses(id);
-        let held = self.hand_outs.iter().filter(|(_, out)| out.stream == id).map(|(id, _)| *id);
-        let held: Vec<HandOutId> = held.collect();
-        for hand_out in held.into_iter().rev() {
-            let item = self.held(hand_out);
-            self.free(hand_out);
-            if let Some(item) = item {
-                self.again(item, None);
-            }
-        }
+        self.redeliver_from(id);
+        // The workers that remain may all have rejected what this one ran.
+        self.forget_rejections(Duration::MAX);
     }
 
     /// Frees the slot of a response. The item stays until the partition reports the result.
@@ -298,8 +334,13 @@ impl Matcher {
         if !self.is(hand_out, work, epoch) {
             return;
         }
-        let out = self.hand_outs.get(&hand_out).filter(|out| out.code != Code::Afresh);
-        let keeper = out.map(|out| out.stream);
+        let Some(&HandOut { stream, kind, code, sequence, .. }) = self.hand_outs.get(&hand_out) else {
+            return;
+        };
+        let keeper = (code != Code::Afresh).then_some(stream);
+        if kind == Kind::Activity {
+            self.note_completion(stream, sequence);
+        }
         if let Some(item) = self.held(hand_out).and_then(|id| self.items.get_mut(&id)) {
             (item.state, item.keeper) = (State::Answered { hand_out }, keeper);
         }
@@ -319,10 +360,12 @@ impl Matcher {
         self.items.get_mut(&id)
     }
 
-    /// Redelivers an abandoned item after a delay, preferably to another worker, which may have the right
-    /// version. This does not count as an attempt, because the worker is alive.
+    /// Redelivers an abandoned item to a worker that may have the right version, or else after a
+    /// delay. This does not count as an attempt, because the worker is alive.
     pub(super) fn abandoned(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
-        if self.is(hand_out, work, epoch) && (self.give_past(hand_out) || self.pass_on(hand_out)) {
+        if self.is(hand_out, work, epoch)
+            && (self.give_past(hand_out) || self.pass_on(hand_out) || self.pass_rejected(hand_out))
+        {
             return;
         }
         if let Some(item) = self.back(hand_out, work, epoch) {
@@ -385,6 +428,7 @@ impl Matcher {
     /// Advances time and fires due timers. Time never moves backwards.
     pub(super) fn tick(&mut self, now: Duration) {
         self.now = self.now.max(now);
+        self.refresh_quotas();
         while let Some((due, id)) = self.delayed.first().copied() {
             if due > self.now {
                 break;
@@ -400,14 +444,25 @@ impl Matcher {
             let now = self.now;
             self.forget_keepers(|keeper| keeper.until <= now);
             self.recall_slow_work();
+            self.check_activity_timeouts();
+            self.advance_isolation();
+            self.lift_restrictions();
+            self.forget_rejections(now);
         }
         self.refill();
     }
 
     /// When [`Self::tick`] has something to do; `None` until something else happens.
     pub(super) fn due(&self) -> Option<Duration> {
+        if self.limits.is_active() {
+            return Some(Duration::ZERO);
+        }
         let delayed = self.delayed.first().map(|(due, _)| *due);
-        let is_busy = !(self.hand_outs.is_empty() && self.overflowed.is_empty() && self.keepers.is_empty());
+        let is_busy = !(self.hand_outs.is_empty()
+            && self.overflowed.is_empty()
+            && self.keepers.is_empty()
+            && self.restricted.is_empty()
+            && self.rejecting.is_empty());
         let check = is_busy.then_some(self.next_check);
         match (delayed, check) {
             (Some(delayed), Some(check)) => Some(delayed.min(check)),
@@ -416,9 +471,8 @@ impl Matcher {
     }
 
     fn recall_slow_work(&mut self) {
-        let Options { turn_max, activity_max, .. } = self.options;
         let slow = |out: &HandOut| {
-            let max = if out.kind == Kind::Activity { activity_max } else { turn_max };
+            let max = self.options.turn_max.filter(|_| out.kind != Kind::Activity);
             out.out.zip(max).is_some_and(|((_, since), max)| since + max <= self.now)
         };
         let slow: Vec<HandOutId> =
@@ -490,23 +544,47 @@ impl Matcher {
         match keeper.or_else(|| self.lanes.worker_for(lane, avoid)) {
             Some(stream) => self.assign(id, stream),
             None => {
-                let place = self.lanes.wait(lane, id, end);
+                if self.lanes.is_blocked(lane) {
+                    self.limits.activate(self.now);
+                }
                 if let Some(item) = self.items.get_mut(&id) {
-                    item.place = place;
+                    item.place = self.lanes.wait(lane, id, end, Flow::of(&item.work));
                 }
             }
         }
     }
 
     fn assign(&mut self, id: ItemId, stream_id: StreamId) {
-        let hand_out = HandOutId(self.id());
-        let (Some(item), Some(stream)) = (self.items.get_mut(&id), self.streams.get_mut(&stream_id)) else {
+        let (Some(item), Some(stream)) = (self.items.get(&id), self.streams.get_mut(&stream_id)) else {
             return;
         };
+        *stream.used.of_mut(item.work.kind()) += 1;
+        let is_suspect =
+            item.losses > 0 && self.lanes.key(item.lane).is_some_and(|(key, _)| key.is_isolated());
+        let isolation = is_suspect.then(|| item.isolation_bound());
+        let quota = self.quota_of(item.lane);
+        if let Some(name) = &quota {
+            self.acquire(name);
+        }
+        self.mark(stream_id);
+        let Some(assignment) = self.begin_hand_out(id, stream_id, quota) else { return };
+        match isolation {
+            Some(bound) => self.isolate(assignment, bound),
+            None => self.actions.push(Action::Assign(assignment)),
+        }
+    }
+
+    fn begin_hand_out(
+        &mut self,
+        id: ItemId,
+        stream_id: StreamId,
+        quota: Option<Arc<str>>,
+    ) -> Option<Assignment> {
+        let hand_out = HandOutId(self.id());
+        let item = self.items.get_mut(&id)?;
         let kind = item.work.kind();
         item.state = State::Building { hand_out };
         item.attempts = item.attempts.saturating_add(1);
-        *stream.used.of_mut(kind) += 1;
         let work = Arc::clone(&item.work);
         let goes_on = item.keeper.take() == Some(stream_id);
         let code = if goes_on { Code::GoesOn } else { Code::Afresh };
@@ -519,26 +597,26 @@ impl Matcher {
             work: Arc::clone(&work),
             code,
             out: None,
+            sequence: 0,
+            timer: Timer::Queued,
+            quota,
         };
         self.hand_outs.insert(hand_out, out);
         *self.handed_out.of_mut(kind) += 1;
-        self.mark(stream_id);
-        self.actions.push(Action::Assign(Assignment {
-            hand_out,
-            stream: stream_id,
-            partition,
-            work,
-            attempt,
-            goes_on,
-        }));
+        Some(Assignment { hand_out, stream: stream_id, partition, work, attempt, goes_on, timed_out: None })
     }
 
     /// Frees a slot and assigns the next item to it.
     fn free(&mut self, hand_out: HandOutId) {
         let Some(out) = self.hand_outs.remove(&hand_out) else { return };
         *self.handed_out.of_mut(out.kind) -= 1;
+        if let Some(name) = &out.quota {
+            self.release(name);
+        }
         if let Some(stream) = self.streams.get_mut(&out.stream) {
             *stream.used.of_mut(out.kind) -= 1;
+            stream.overdue -= u32::from(out.timer == Timer::Expired);
+            stream.spare = stream.spare.min(stream.overdue);
             let is_shared = stream.at_once < u32::MAX;
             self.mark(out.stream);
             // Try other kinds first, so that one kind cannot starve them.
@@ -547,6 +625,10 @@ impl Matcher {
             }
             self.fill(out.stream, out.kind);
         }
+        if let Some(name) = &out.quota {
+            self.match_quota(name);
+        }
+        self.advance_isolation();
     }
 
     fn fill(&mut self, id: StreamId, kind: Kind) {
@@ -572,6 +654,7 @@ impl Matcher {
     fn remove(&mut self, id: ItemId) {
         let Some(item) = self.items.remove(&id) else { return };
         self.by_work.remove(&item.work);
+        self.restricted.remove(&id);
         match item.state {
             State::Waiting => self.lanes.withdraw(item.lane, item.place),
             State::Delayed { due } => {

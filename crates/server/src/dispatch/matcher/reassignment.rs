@@ -55,7 +55,7 @@ impl Matcher {
     }
 
     /// Requeues the item without delay.
-    fn pass(&mut self, hand_out: HandOutId) {
+    pub(super) fn pass(&mut self, hand_out: HandOutId) {
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get_mut(&id)?))) {
             item.attempts = item.attempts.saturating_sub(1);
             item.state = State::Waiting;

@@ -44,6 +44,10 @@ pub enum Stage {
     NoWorker,
     /// A free slot.
     Slot,
+    /// The activity's concurrency or rate limit.
+    Limited,
+    /// Its turn among the items that are suspected of crashing workers.
+    Isolation,
     /// The end of its backoff.
     NextTry {
         /// Remaining delay.
@@ -105,6 +109,8 @@ impl Matcher {
         let (key, taken) = self.lanes.key(item.lane)?;
         let stage = match item.state {
             State::Waiting if !taken => Stage::NoWorker,
+            State::Waiting if key.is_isolated() => Stage::Isolation,
+            State::Waiting if self.lanes.is_blocked(item.lane) => Stage::Limited,
             State::Waiting => Stage::Slot,
             State::Delayed { due } => Stage::NextTry { after: due.saturating_sub(self.now) },
             State::Building { .. } | State::Out { .. } | State::Answered { .. } => Stage::Answer,

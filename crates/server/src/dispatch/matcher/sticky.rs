@@ -66,7 +66,7 @@ impl Matcher {
     /// Whether a worker could be handed a turn of this lane now.
     pub(super) fn has_room(&self, id: StreamId, lane: LaneId) -> bool {
         let stream = self.streams.get(&id).filter(|stream| stream.has_slot(Kind::Turn));
-        stream.is_some_and(|stream| self.lanes.is_for(lane, stream.class))
+        stream.is_some_and(|stream| self.lanes.is_for(lane, stream.class)) && !self.lanes.is_blocked(lane)
     }
 
     /// Redelivers an item with its history. `false` if the history had been sent already.

@@ -3,11 +3,13 @@
 //! The lock covers only matcher steps, never encoding, sending or claiming work.
 
 mod delivery;
+mod limits;
 
 pub use delivery::backlog::{BACKLOG_BYTES_MAX, Reading};
 pub use delivery::{Grant, Slots, WorkerStream};
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,10 +27,12 @@ use super::lanes::StreamId;
 use super::matcher::{AbandonedItem, Action, ItemStatus, Load, Matcher, WorkerCoverage};
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
+use super::size::SizeLimit;
 use super::token::{Invalid, Task, Token, TokenKey};
 use super::work_item::{Counts, Past};
 use crate::dispatch::Owner;
 use crate::observe::metrics::HubMetrics;
+use crate::transport::frame::WORK_BYTES_MAX;
 
 /// What dispatch asks of the partitions. Called from any thread, also from inside a call of the same
 /// partition's runner: implementations only post to the partition's mailbox.
@@ -52,6 +56,8 @@ struct Shell {
     claims: Box<dyn Claims>,
     measure: Measure,
     counts: Counts,
+    /// Mirrors the matcher, so that completions need not lock it.
+    has_timeouts: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -89,6 +95,7 @@ struct Route {
     sender: mpsc::Sender<Bytes>,
     backlog: SharedBacklog,
     past: Past,
+    size: SizeLimit,
     /// The node that the worker is connected to, if it is another.
     node: Option<NodeId>,
 }
@@ -104,6 +111,8 @@ pub struct Worker {
     pub at_once: u32,
     /// Whether it can read a long past by itself.
     pub past: Past,
+    /// The largest work item that it accepts, if known.
+    pub item_bytes_max: Option<u32>,
     /// Its site: that of the node that it is connected to, unless it may say another.
     pub site: String,
     /// Its app; empty where nothing names one.
@@ -115,7 +124,15 @@ impl Worker {
     /// One that takes everything.
     pub(crate) fn of_all(slots: PerKind<i32>, site: &str) -> Self {
         let (filter, past) = (Filter::Everything, Past::Inline);
-        Self { filter, slots, at_once: u32::MAX, past, site: site.to_owned(), app: String::new() }
+        Self {
+            filter,
+            slots,
+            at_once: u32::MAX,
+            past,
+            item_bytes_max: None,
+            site: site.to_owned(),
+            app: String::new(),
+        }
     }
 }
 
@@ -136,6 +153,7 @@ impl Dispatch {
             claims,
             measure,
             counts: Counts::default(),
+            has_timeouts: AtomicBool::new(options.activity_max.is_some()),
             inner: Mutex::new(inner),
         }))
     }
@@ -262,14 +280,19 @@ impl Dispatch {
         slots: PerKind<u32>,
         (places, node): (u32, Option<NodeId>),
     ) -> WorkerStream {
-        let Worker { filter, past, site, app, at_once, slots: _ } = worker;
+        let Worker { filter, past, site, app, at_once, item_bytes_max, slots: _ } = worker;
+        let size = SizeLimit {
+            declared: item_bytes_max.map(|bytes| bytes as usize),
+            transport: node.map(|_| WORK_BYTES_MAX),
+            streams_history: past != Past::Inline,
+        };
         let (sender, receiver) = mpsc::channel(usize::try_from(places).unwrap_or(1).max(1));
         let backlog = SharedBacklog::default();
         let mut inner = self.lock();
-        let taker = Taker { filter, site, app, lacks: PerKind::default() };
+        let taker = Taker { size, ..Taker::new(filter, site, app) };
         let id = inner.board.connect(taker, slots, at_once);
         if !inner.closed {
-            inner.routes.insert(id, Route { sender, backlog: backlog.clone(), past, node });
+            inner.routes.insert(id, Route { sender, backlog: backlog.clone(), past, size, node });
         }
         let grants = self.take_grants(&mut inner);
         drop(inner);
@@ -412,21 +435,23 @@ impl Dispatch {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change(&self, step: impl FnOnce(&mut Matcher)) {
+    fn change<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {
         let mut inner = self.lock();
-        step(&mut inner.board);
+        let result = step(&mut inner.board);
         let grants = self.take_grants(&mut inner);
         drop(inner);
         self.perform(grants);
+        result
     }
 
     fn take_grants(&self, inner: &mut Inner) -> Vec<Do> {
         inner.board.due().inspect(|_| self.0.measure.alarm.notify_one());
         let actions = inner.board.take_actions();
+        let hub_limit = inner.board.item_bytes_max();
         let grant = |action| match action {
             Action::Assign(assignment) => {
                 let route = inner.routes.get(&assignment.stream).cloned();
-                Do::Claim(Grant { dispatch: self.clone(), assignment, route, open: true })
+                Do::Claim(Grant { dispatch: self.clone(), assignment, route, hub_limit, open: true })
             }
             Action::Refill(partition) => Do::Refill(partition),
         };

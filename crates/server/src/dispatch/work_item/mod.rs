@@ -3,6 +3,7 @@
 //! History is stored in its wire format (`pastEvents`, field 3), so it is copied and never re-encoded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use engine::event::{EventKind, HistoryEvent, kind_in};
@@ -15,6 +16,7 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::matcher::Assignment;
+use super::size::ItemSize;
 use super::token::{TEXT_BYTES_MAX, Task, Token};
 use crate::hex;
 
@@ -70,7 +72,7 @@ pub enum Past {
 
 /// A shorter past is in the work item even of workers that can read it themselves: one message is
 /// cheaper than a call.
-const STREAMED_PAST_BYTES_MIN: usize = 1 << 20;
+pub(super) const STREAMED_PAST_BYTES_MIN: usize = 1 << 20;
 /// Code is kept where the past is as long: to go over a shorter one takes less than keeping does.
 const KEPT_PAST_BYTES_MIN: usize = 16 << 10;
 
@@ -198,6 +200,15 @@ impl Item {
         Command::MarkStuck(MarkStuck { instance, execution, activity, reason })
     }
 
+    /// Splits the size that [`Self::encode`] found too large.
+    pub(super) fn size(&self, bytes: usize, past: Past) -> ItemSize {
+        let history = match self {
+            Self::Turn(turn, _) => turn.past_bytes,
+            Self::Activity(..) | Self::Batch(..) => 0,
+        };
+        ItemSize { history, rest: if past == Past::Inline { bytes - history } else { bytes } }
+    }
+
     /// Whether its worker is told to keep the code for the next turn.
     pub(super) fn is_kept(&self, past: Past) -> bool {
         matches!(self, Self::Turn(turn, _) if past.keep(turn).is_some())
@@ -280,13 +291,22 @@ pub(super) fn failed_too_often(attempts: u32) -> String {
     )
 }
 
+/// Why an activity failed at its second timeout.
+pub(super) fn timed_out(timeout: Duration) -> String {
+    format!(
+        "the activity timed out: no result within twice its timeout of {timeout:?}; it may still be running; \
+         if it needs longer, raise `outlast hub limit HUB --activity NAME --timeout`"
+    )
+}
+
 /// Why an item of `bytes` bytes is not sent.
 pub(super) fn too_large(bytes: usize, bytes_max: usize) -> String {
     let mib = |bytes: usize| bytes.div_ceil(1 << 20);
     format!(
         "a work item of {} MiB, with its history and large values, exceeds what connected workers can \
-         accept ({} MiB); use continue-as-new, let workers accept more and raise work.item_bytes_max, or \
-         use a worker with history streaming",
+         accept ({} MiB); raise the workers' gRPC receive limit and declare it with `outlast hub limit HUB \
+         --max-work-item SIZE` (default: work.item_bytes_max), then resume the instance or entity, or rewind a \
+         failed instance; continue-as-new keeps a history small",
         mib(bytes),
         mib(bytes_max)
     )

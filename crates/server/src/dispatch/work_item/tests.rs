@@ -223,6 +223,7 @@ fn a_token_names_the_work_it_was_made_for() {
         work: std::sync::Arc::new(work),
         attempt: 3,
         goes_on: false,
+        timed_out: None,
     };
     for item in [turn(Vec::new(), &[]), activity(None, None), batch(None, &[])] {
         let work = match &item {

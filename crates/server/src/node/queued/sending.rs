@@ -121,7 +121,9 @@ pub(super) fn settle(
         Ok(Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. }) => {
             (Ended::Done, String::new())
         }
-        Err(why @ Unavailable::TooLarge { .. }) => (Ended::Refused, why.to_string()),
+        Err(why @ (Unavailable::TooLarge { .. } | Unavailable::Undeliverable { .. })) => {
+            (Ended::Refused, why.to_string())
+        }
         Err(Unavailable::Unknown) => return store.doubt(number).map(|()| false),
         Err(
             Unavailable::NotLeading

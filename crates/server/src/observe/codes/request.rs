@@ -69,7 +69,7 @@ super::codes! { REQUEST_CODES
         "Remove the character. It is allowed in inputs, results and event data."
     }
     Error PAYLOAD_TOO_LARGE "OL-2020" "payload or message is too large" {
-        "A size limit was exceeded. The limits are 10 MiB for an input, result, event payload or entity state; 1 MiB for a custom status or reason (1,024 bytes for a suspend or rewind reason); 16 MiB for a turn's response; `http.body_bytes_max` for an HTTP body; and `grpc.message_bytes_max` for a gRPC message."
+        "A size limit was exceeded. The limits are 10 MiB for an input, result, event payload or entity state; 1 MiB for a custom status or reason (1,024 bytes for a suspend or rewind reason); 16 MiB for a turn's response; `http.body_bytes_max` for an HTTP body; and `grpc.message_bytes_max` for a gRPC message. An event or signal must also fit into a work item, together with its target's history or state (OL-3003)."
         "Nothing was changed."
         "Store the data elsewhere and send a reference to it."
     }

@@ -14,12 +14,12 @@ super::codes! { WORK_CODES
         "Use an SDK listed in `docs/guides/sdks.md`. A custom worker must return each work item's token unchanged, to the task hub that issued it."
     }
     Warning WORK_ITEM_TOO_LARGE "OL-3003" "work item is too large" {
-        "An instance's history and pending events, or the payloads of an activity or entity, exceed `work.item_bytes_max`. Microsoft's SDKs accept 4 MiB by default."
+        "An instance's history and pending events, or the payloads of an activity or entity, exceed the limit of every connected worker that could run them. The limit is 4 MiB unless the worker, its SDK, the task hub or `work.item_bytes_max` sets another."
         "An instance is marked stuck and loses no data (OL-3009). An entity is marked stuck and calls to it fail (OL-3016). An activity fails with this reason. Other work is not affected."
-        "Raise both the workers' gRPC limit (`max_receive_message_length`) and `work.item_bytes_max`, use a worker that streams history in chunks, or use continue-as-new and pass references instead of data. Then run `outlast instance resume ID` or `outlast entity resume ID`. If the activity failed its instance, run `outlast instance rewind ID`."
+        "Raise the workers' gRPC limit (`max_receive_message_length`) and declare it with `outlast hub limit HUB --max-work-item SIZE`, use a worker that streams history in chunks, or use continue-as-new and pass references instead of data. Then run `outlast instance resume ID` or `outlast entity resume ID`. If the activity failed its instance, run `outlast instance rewind ID`."
     }
     Warning REDELIVERED_TOO_OFTEN "OL-3004" "work item exceeded its delivery limit" {
-        "The work item was delivered `work.redeliveries_max` times. Each time, the worker disconnected, timed out or returned an invalid response."
+        "The work item was delivered `work.redeliveries_max` times. Each time, the worker disconnected, timed out or returned an invalid response. A disconnect counts only if the item ran alone or in isolation."
         "An instance is marked stuck (OL-3009). An entity is marked stuck and calls to it fail (OL-3016). An activity fails with this reason. Other work is not affected."
         "Check the workers' logs for crashes or memory exhaustion. Then run `outlast instance resume ID` or `outlast entity resume ID`."
     }
@@ -127,5 +127,20 @@ super::codes! { WORK_CODES
         "The schedule's expression or time zone was accepted by a newer release than the partition leader runs."
         "The schedule is unchanged but does not fire under this leader. Under a newer leader, it resumes according to its catch-up policy."
         "Upgrade this node."
+    }
+    Warning ACTIVITY_TIMED_OUT "OL-3030" "activity timed out" {
+        "An activity exceeded its timeout twice. The timeout comes from `outlast hub limit` or `work.activity_timeout`."
+        "The activity fails with this reason. It cannot be cancelled, so it keeps up to two worker slots until it returns or its workers restart."
+        "Fix the hang and restart the workers, or raise the timeout with `outlast hub limit HUB --activity NAME --timeout DURATION`. If the activity failed its instance, run `outlast instance rewind ID`."
+    }
+    Warning CRASH_SUSPECT "OL-3031" "work item is suspected of crashing workers" {
+        "Workers disconnected at least three times while they held this work item among others."
+        "Suspects run one at a time to find the cause. Healthy ones complete, and one that keeps crashing its worker is given up (OL-3004)."
+        "Check the workers' logs for crashes or memory exhaustion, and make sure that workers restart automatically."
+    }
+    Warning ACTIVITY_LIMITED "OL-3032" "activity waits for its limit" {
+        "The activity has reached the concurrency or rate limit that an operator set for its name."
+        "It starts when the limit allows. Other activities are not affected."
+        "Show or change the limits with `outlast hub limit HUB`."
     }
 }

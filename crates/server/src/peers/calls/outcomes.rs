@@ -165,7 +165,7 @@ impl From<&Unavailable> for WireUnavailable {
             Unavailable::Halted(why) => Why::Halted(why.clone()),
             Unavailable::Frozen => Why::Frozen(()),
             Unavailable::DiskFull => Why::DiskFull(()),
-            Unavailable::TooLarge { bytes, bytes_max } => {
+            Unavailable::TooLarge { bytes, bytes_max } | Unavailable::Undeliverable { bytes, bytes_max } => {
                 Why::TooLarge(TooLarge { bytes: number(*bytes), bytes_max: number(*bytes_max) })
             }
             Unavailable::Unknown => Why::Unknown(()),

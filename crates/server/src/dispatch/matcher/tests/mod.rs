@@ -1,11 +1,15 @@
 //! Tests of the board: who gets what, what happens when workers and partitions come and go, and a
 //! random walk that checks the invariants after each step.
 
+use engine::catalog::HubLimits;
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
 mod eviction;
+mod isolation;
+mod limits;
 mod ownership;
+mod timeouts;
 mod workers;
 
 use super::super::filter::{Filter, Names};
@@ -98,6 +102,10 @@ impl Table {
 
     fn abandon(&mut self, assignment: &Assignment) {
         self.board.abandoned(assignment.hand_out, &assignment.work, epoch(1));
+    }
+
+    fn limit(&mut self, limit: ActivityLimit) {
+        self.board.set_limits(&HubLimits { version: 1, activities: vec![limit], item_bytes_max: None });
     }
 
     fn wait(&mut self, milliseconds: u64) {
@@ -263,12 +271,12 @@ fn an_answer_that_arrived_survives_its_worker() {
 #[test]
 fn an_abandoned_item_waits_longer_each_time_and_goes_rather_to_another() {
     let mut table = Table::new();
-    let first = table.worker(2, 0);
-    table.offer(&turn("a"));
+    let first = table.worker(0, 2);
+    table.offer(&activity("a", 0));
     let out = table.one();
     assert_eq!(out.stream, first);
     table.abandon(&out);
-    let second = table.worker(1, 0);
+    let second = table.worker(0, 1);
     table.wait(199);
     assert_eq!(table.works(), []);
     table.wait(1);
@@ -500,6 +508,14 @@ fn a_random_walk_keeps_the_invariants_and_loses_no_work() {
 fn random_walk(seed: u64) {
     let mut dice = Dice(seed);
     let mut table = Table::new();
+    if seed.is_multiple_of(2) {
+        table.limit(ActivityLimit {
+            name: "y".into(),
+            max_concurrent: Some(2),
+            rate: None,
+            timeout_ms: Some(5_000),
+        });
+    }
     let mut workers = Vec::new();
     let mut out = Vec::new();
     let mut open: BTreeSet<Work> = BTreeSet::new();

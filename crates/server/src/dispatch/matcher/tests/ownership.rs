@@ -16,21 +16,12 @@ impl Table {
     }
 
     fn worker_of(&mut self, (site, app): (&str, &str), turns: u32, activities: u32) -> StreamId {
-        let taker = Taker {
-            filter: Filter::Everything,
-            site: site.into(),
-            app: app.into(),
-            lacks: PerKind::default(),
-        };
+        let taker = Taker::new(Filter::Everything, site.into(), app.into());
         self.board.connect(taker, slots(turns, activities), u32::MAX)
     }
 
     pub(super) fn filtered(&mut self, filter: Filter, slots: PerKind<u32>) -> StreamId {
-        self.board.connect(
-            Taker { filter, site: String::new(), app: String::new(), lacks: PerKind::default() },
-            slots,
-            u32::MAX,
-        )
+        self.board.connect(Taker::new(filter, String::new(), String::new()), slots, u32::MAX)
     }
 
     /// One of two sites owns the partition, and has a worker more.

@@ -34,12 +34,7 @@ fn a_worker_with_fewer_slots_keeps_what_it_has_and_one_with_more_is_given_more()
 #[test]
 fn a_worker_that_does_one_thing_after_the_other_has_one_of_any_kind() {
     let mut table = Table::new();
-    let taker = Taker {
-        filter: Filter::Everything,
-        site: String::new(),
-        app: String::new(),
-        lacks: PerKind::default(),
-    };
+    let taker = Taker::new(Filter::Everything, String::new(), String::new());
     let slow = table.board.connect(taker, slots(9, 9), 1);
     for work in [activity("a", 1), turn("b"), turn("c"), activity("a", 2)] {
         table.offer(&work);

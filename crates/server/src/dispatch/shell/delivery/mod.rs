@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use engine::id::Epoch;
 use engine::partition::command::Command;
+use engine::partition::view::TurnBudget;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use self::backlog::{Backlog, Reading};
@@ -61,6 +62,8 @@ pub struct Grant {
     pub(super) assignment: Assignment,
     /// `None`: the worker has gone, or dispatch is closed.
     pub(super) route: Option<Route>,
+    /// The hub's work item limit.
+    pub(super) hub_limit: usize,
     pub(super) open: bool,
 }
 
@@ -68,6 +71,23 @@ impl Grant {
     /// What is to be built.
     pub fn work(&self) -> Arc<Work> {
         Arc::clone(&self.assignment.work)
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.route.as_ref().map_or(self.hub_limit, |route| route.size.bytes(self.hub_limit))
+    }
+
+    /// The size up to which a turn is filled.
+    pub fn turn_budget(&self) -> TurnBudget {
+        let streams = self.route.as_ref().is_some_and(|route| route.size.streams_history);
+        if streams {
+            TurnBudget {
+                item: self.bytes_max().min(self.hub_limit),
+                history: work_item::STREAMED_PAST_BYTES_MIN,
+            }
+        } else {
+            TurnBudget::inline(self.bytes_max())
+        }
     }
 
     /// Has its partition build the work.
@@ -88,12 +108,15 @@ impl Grant {
     pub fn deliver(mut self, mut item: Item) -> Option<Command> {
         self.open = false;
         let shell = &self.dispatch.0;
+        if let Some(timeout) = self.assignment.timed_out {
+            return Some(self.refuse(&item, &codes::ACTIVITY_TIMED_OUT, work_item::timed_out(timeout)));
+        }
         let attempt = self.assignment.attempt;
         if attempt > shell.options.attempts_max {
             let reason = work_item::failed_too_often(attempt - 1);
             return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
         }
-        let bytes_max = shell.options.item_bytes_for(self.route.as_ref().and_then(|route| route.node));
+        let bytes_max = self.bytes_max();
         if let Item::Batch(batch, _) = &mut item {
             work_item::shorten(batch, bytes_max);
             let taken = self.dispatch.lock().narrowing.take(&self.assignment.work, batch.operations.len());
@@ -108,6 +131,15 @@ impl Grant {
         let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
             Encoded::Bytes(bytes) => bytes,
             Encoded::TooLarge { bytes } => {
+                if self.route.is_none() {
+                    // Its worker's limit is unknown, so the item is requeued.
+                    self.open = true;
+                    return None;
+                }
+                let size = item.size(bytes, past);
+                if self.dispatch.change(|board| board.reroute_large(self.assignment.hand_out, size)) {
+                    return None;
+                }
                 let reason = work_item::too_large(bytes, bytes_max);
                 return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
             }

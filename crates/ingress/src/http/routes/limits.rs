@@ -1,0 +1,62 @@
+//! Handlers for a task hub's activity and work item limits.
+
+use api::{HubLimits, LimitChange};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::catalog::HubView;
+use server::admin::limits::{describe, parse_change};
+use server::admin::lookup::find_hub;
+use server::auth::{Action, Resource};
+use server::node::HubError;
+
+use crate::http::App;
+use crate::http::extract::{HubPath, Json};
+use crate::http::permits::Need;
+use crate::http::problem::Problem;
+use crate::http::route_table::{Route, declare_routes};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Hub(Action::Read),
+        set => Need::Hub(Action::Administer),
+    }
+}
+
+/// Returns a task hub's limits.
+#[utoipa::path(
+    get, path = "/api/v1/hubs/{hub}/limits",
+    tag = "hubs", operation_id = "showLimits",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = HubLimits))
+)]
+async fn show(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody<HubLimits>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&name))?;
+    Ok(JsonBody(describe(&active_hub(&app, name).await?)))
+}
+
+/// Changes a task hub's limits.
+///
+/// Activity limits hold across all nodes and workers. Running activities are not interrupted.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/limits",
+    tag = "hubs", operation_id = "setLimits",
+    params(("hub" = String, Path)),
+    request_body = LimitChange,
+    responses((status = 200, body = HubLimits))
+)]
+async fn set(
+    State(app): State<App>,
+    HubPath(name): HubPath,
+    Json(change): Json<LimitChange>,
+) -> Result<JsonBody<HubLimits>, Problem> {
+    app.allow(Action::Administer, Resource::Hub(&name))?;
+    let command = parse_change(&active_hub(&app, name).await?, &change)?;
+    let hub = app.node()?.set_limits(command, app.caller()?.name()).await?;
+    Ok(JsonBody(describe(&hub)))
+}
+
+async fn active_hub(app: &App, name: String) -> Result<HubView, Problem> {
+    let layout = app.backend.layout().await?;
+    let hub = find_hub(&layout, &name)?;
+    if hub.deleted.is_some() { Err(HubError::Deleted(name).into()) } else { Ok(hub.clone()) }
+}
