@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::commands::instance::local::{Local, hint_age};
 use crate::commands::lease::party;
+use crate::commands::limit::Limit;
 use crate::commands::restore::RestoreHubs;
 use crate::commands::restore::freeze::{Freeze, Thaw};
 use crate::failed::{Exit, Failed};
@@ -60,6 +61,8 @@ pub(crate) enum Hub {
         #[command(flatten)]
         placing: Placing,
     },
+    /// Show or change the activity limits and the work item size limit of a task hub
+    Limit(Limit),
     /// Restore task hubs from their backup to a point in time. They start frozen
     Restore(RestoreHubs),
     /// Stop all writes and work of a task hub. Reads and backup continue
@@ -284,6 +287,7 @@ impl Hub {
                 let body = api::HubReplication { survive, replicas, replicas_min };
                 placing.send(|query| api::replicate_hub(&name, query, &body), global).await
             }
+            Self::Limit(limit) => limit.run(global).await,
             Self::Restore(restore) => restore.run(global).await,
             Self::Freeze(freeze) => freeze.run(global).await,
             Self::Thaw(thaw) => thaw.run(global).await,

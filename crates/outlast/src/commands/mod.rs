@@ -20,6 +20,7 @@ pub(crate) mod health;
 pub(crate) mod hub;
 pub(crate) mod instance;
 pub(crate) mod lease;
+mod limit;
 pub(crate) mod node;
 mod pages;
 pub(crate) mod partition;

@@ -19,6 +19,7 @@ mod crash;
 mod demo;
 mod entities;
 mod guides;
+mod isolation;
 mod javascript;
 mod links;
 mod namespaces;

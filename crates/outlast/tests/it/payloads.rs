@@ -1,7 +1,7 @@
 //! Values of several MiB with the published Python and JavaScript SDKs, also over kills of the server.
 //!
 //! Not here: the scenarios, which are `tests/sdk/python/payloads.py` and `tests/sdk/js/payloads.mjs`. The
-//! workers accept large messages, and the server is told so.
+//! workers accept large messages, which the server knows of the JavaScript SDK and is told for Python.
 
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ fn values_of_three_mebibytes_go_wherever_values_go_in_python() {
 #[test]
 fn values_of_three_mebibytes_go_wherever_values_go_in_javascript() {
     let scratch = Scratch::new();
-    let server = Server::start_with(&scratch.join("data"), LARGE_ITEMS);
+    let server = Server::start(&scratch.join("data"));
     Program::start(node("payloads.mjs").args([server.grpc().as_str()])).succeeded();
 }
 
