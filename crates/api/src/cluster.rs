@@ -201,6 +201,22 @@ pub struct DomainLoss {
     pub stops: usize,
     /// Whether the remaining eligible nodes have capacity for all lost replicas.
     pub fits_elsewhere: bool,
+    /// The affected nodes and task hubs. Older servers omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<DomainImpact>,
+}
+
+/// What the loss of a fault domain affects, given the nodes that are already down.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct DomainImpact {
+    /// IDs of the nodes in the domain.
+    pub nodes: Vec<u64>,
+    /// Whether the catalog loses its quorum, which stops every node.
+    pub stops_cluster: bool,
+    /// Task hubs with a partition that loses its quorum.
+    pub stopped_hubs: Vec<String>,
+    /// Task hubs with a partition that loses its last reachable voter other than a witness.
+    pub destroyed_hubs: Vec<String>,
 }
 
 /// How many node failures it takes to stop a task hub.

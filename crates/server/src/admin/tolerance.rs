@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ClusterPlan, DomainLoss, HubTolerance, LevelTolerance, PlannedMove, SCHEMA, StuckReplica};
-use engine::catalog::PlacementView;
+use api::{
+    ClusterPlan, DomainImpact, DomainLoss, HubTolerance, LevelTolerance, PlannedMove, SCHEMA, StuckReplica,
+};
 use engine::catalog::placement::{
     Blocked, FaultTolerance, GroupTolerance, Move, Requirements, Why, next_moves, warnings,
 };
+use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{HubId, NodeId};
 
 use super::convert::survive;
 use super::lookup::{describe_hub, hub_name};
-use super::quorum::fault_tolerance;
+use super::quorum::{fault_tolerance, voting};
 use crate::node::layout::Layout;
 
 /// Maximum number of moves, and of blocked replicas, in the report.
@@ -26,7 +28,7 @@ pub fn plan(layout: &Layout) -> ClusterPlan {
         schema: SCHEMA,
         cached_at: None,
         nodes: layout.nodes.len(),
-        levels: seen.levels.iter().map(level).collect(),
+        levels: seen.levels.iter().map(|seen| level(layout, seen)).collect(),
         hubs: hub_tolerances(layout, &seen, &unsure),
         warnings: unsure
             .iter()
@@ -54,13 +56,43 @@ fn uncertainty_warning(layout: &Layout, hub: HubId) -> String {
     format!("{who}: voters are changing or unknown, so fault tolerance may be lower than shown")
 }
 
-fn level(seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
+fn impact(
+    layout: &Layout,
+    voters: &[PlacementView],
+    nodes: &[NodeId],
+    stopped: &BTreeSet<HubId>,
+) -> DomainImpact {
+    let is_destroyed = |placement: &&PlacementView| {
+        let copies =
+            placement.replicas.iter().filter(|it| !it.is_witness() && !layout.absent.is_silent(it.node));
+        copies.clone().next().is_some() && copies.into_iter().all(|it| nodes.contains(&it.node))
+    };
+    let names = |hubs: &BTreeSet<HubId>| hubs.iter().filter_map(|hub| hub_name(layout, *hub)).collect();
+    DomainImpact {
+        nodes: nodes.iter().map(|node| node.0).collect(),
+        stops_cluster: stopped.contains(&CATALOG),
+        stopped_hubs: names(stopped),
+        destroyed_hubs: names(&voters.iter().filter(is_destroyed).map(|it| it.hub).collect()),
+    }
+}
+
+fn level(layout: &Layout, seen: &engine::catalog::placement::LevelTolerance) -> LevelTolerance {
+    let voters = voting(layout);
+    let nodes = |domain: &str| -> Vec<NodeId> {
+        layout.nodes.iter().filter(|node| seen.level.domain(node) == domain).map(|node| node.id).collect()
+    };
     let domains = seen.domains.iter().map(|loss| DomainLoss {
         domain: loss.domain.clone(),
         nodes: loss.nodes,
         replicas: loss.replicas,
         stops: loss.stops.len(),
         fits_elsewhere: loss.fits_elsewhere,
+        impact: Some(impact(
+            layout,
+            &voters,
+            &nodes(&loss.domain),
+            &loss.stops.iter().map(|it| it.0).collect(),
+        )),
     });
     LevelTolerance {
         level: seen.level.to_string(),

@@ -33,7 +33,7 @@ impl Level {
     }
 
     /// A node's domain at this level; empty if unspecified.
-    pub(super) fn domain(self, node: &NodeView) -> &str {
+    pub fn domain(self, node: &NodeView) -> &str {
         match self {
             Self::Host => &node.name,
             Self::Domain(depth) => prefix(&node.fault_domain, depth),
