@@ -31,6 +31,7 @@ mod problem;
 mod recovery;
 mod schedules;
 mod search;
+mod session;
 mod singletons;
 mod specification;
 mod upgrade;
@@ -52,6 +53,7 @@ pub use problem::*;
 pub use recovery::*;
 pub use schedules::*;
 pub use search::*;
+pub use session::*;
 pub use singletons::*;
 pub use specification::*;
 pub use upgrade::*;
@@ -77,6 +79,7 @@ pub fn operations() -> Vec<Operation> {
         recovery::operations(),
         schedules::operations(),
         search::operations(),
+        session::operations(),
         singletons::operations(),
         specification::operations(),
         upgrade::operations(),

@@ -231,7 +231,7 @@ fn role(name: RoleName) -> Role {
     }
 }
 
-fn credential(view: &CredentialView) -> Credential {
+pub(super) fn credential(view: &CredentialView) -> Credential {
     let has = |role: &Role| view.roles.contains(role);
     Credential {
         name: view.name.clone(),

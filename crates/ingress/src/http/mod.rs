@@ -30,6 +30,7 @@ mod routes;
 mod schedules;
 mod serve;
 mod server_errors;
+mod session;
 mod singletons;
 mod specification;
 mod stale_reads;

@@ -10,7 +10,7 @@ use server::auth::{Action, Denied, Principal, Resource, authorize};
 use server::node::credentials::AuthError;
 use server::observe::codes;
 
-use self::Need::{Hub, HubOr, Node, Nothing, Somewhere};
+use self::Need::{Authenticated, Hub, HubOr, Node, Nothing, Somewhere};
 use super::extract::path_values;
 use super::problem::Problem;
 use super::{functions, routes};
@@ -21,6 +21,8 @@ use crate::auth::ClientConnection;
 pub(crate) enum Need {
     /// None: the route serves documentation or a probe.
     Nothing,
+    /// Any valid credential.
+    Authenticated,
     /// The action, cluster-wide.
     Node(Action),
     /// The action on the task hub named in the request.
@@ -73,7 +75,7 @@ pub(super) fn auth_problem(why: AuthError) -> Problem {
 /// Whether a caller has what a route needs.
 pub(crate) fn permit(caller: &Principal, need: Need, hub: &str) -> Result<(), Denied> {
     match need {
-        Nothing => Ok(()),
+        Nothing | Authenticated => Ok(()),
         Node(action) => authorize(caller, action, Resource::Node),
         Hub(action) => authorize(caller, action, Resource::Hub(hub)),
         HubOr(one, other) => permit(caller, Hub(one), hub).or_else(|_| permit(caller, Hub(other), hub)),

@@ -30,6 +30,7 @@ On a listener that requires authentication, each call and route needs one of the
     for (method, path, need) in PERMITS.iter() {
         let roles = match need {
             Need::Nothing => "no authentication required".to_owned(),
+            Need::Authenticated => "any role".to_owned(),
             Need::Node(action) => roles(&|role| grants(role).contains(action)) + ", for all task hubs",
             Need::Hub(action) | Need::Somewhere(action) => roles(&|role| grants(role).contains(action)),
             Need::HubOr(one, other) => {

@@ -17,7 +17,8 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, entities, feed, leases, queued, schedules, singletons, specification, upgrade,
+    access, backup, cluster, entities, feed, leases, queued, schedules, session, singletons, specification,
+    upgrade,
 };
 
 /// The routes of the admin API, one line per handler module.
@@ -42,6 +43,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         node::routes(),
         schedules::routes::routes(),
         search::routes(),
+        session::routes(),
         singletons::routes(),
         specification::routes(),
         upgrade::routes(),

@@ -268,7 +268,7 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewh
             }
             for (method, path, need) in PERMITS.iter() {
                 let expected = match need {
-                    Need::Nothing => true,
+                    Need::Nothing | Need::Authenticated => true,
                     // Whoever is let in for some hubs is for nothing else.
                     Need::Node(action) => is_for_all && may(*action),
                     Need::Hub(action) | Need::HubOr(action, _) => may(*action),

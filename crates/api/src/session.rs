@@ -1,0 +1,30 @@
+//! The caller's identity, and the task hubs that it can read.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::Credential;
+use crate::client::operations;
+
+operations! {
+    /// Returns the caller's credential and task hubs.
+    fn show_session() -> Session = GET "/api/v1/session";
+}
+
+/// The caller, as the responding node knows it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct Session {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Absent on a listener that requires no authentication.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<Credential>,
+    /// Sorted names of the active task hubs that the caller may read.
+    pub hubs: Vec<String>,
+    /// Name of the responding node. Empty if it has none.
+    pub node: String,
+    /// Server version.
+    pub version: String,
+    /// False if the node can only read its local replicas, for example because it cannot reach a quorum.
+    pub serving: bool,
+}
