@@ -14,12 +14,16 @@ const TABLE: &[(&str, &[&str])] = &[
     ("storage", &["platform"]),
     ("replication", &["platform", "storage"]),
     ("api", &[]),
+    ("explorer", &["api"]),
     ("control", &["engine", "platform", "replication", "storage"]),
     ("archive", &["engine", "platform", "replication", "storage"]),
     ("sdk-macros", &[]),
     ("sdk", &["proto", "sdk-macros"]),
     ("server", &["api", "archive", "control", "engine", "platform", "proto", "replication", "storage"]),
-    ("ingress", &["api", "archive", "control", "engine", "platform", "proto", "server", "storage"]),
+    (
+        "ingress",
+        &["api", "archive", "control", "engine", "explorer", "platform", "proto", "server", "storage"],
+    ),
     ("outlast", &["api", "ingress", "platform", "sdk", "server"]),
     (
         "sim",

@@ -9,8 +9,8 @@ const ROOT_ENTRIES_MAX: usize = 20;
 const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// How files may end. A new kind is added here, with a reviewer looking.
 const EXTENSIONS: &[&str] = &[
-    "bin", "go", "gz", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "proto", "py", "rs", "sh",
-    "sum", "svg", "toml", "txt", "yaml", "yml",
+    "bin", "css", "go", "gz", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "png", "proto", "py",
+    "rs", "sh", "sum", "svg", "toml", "txt", "yaml", "yml",
 ];
 const WITHOUT_EXTENSION: &[&str] = &[".gitignore", ".gitattributes", "LICENSE", ".ci/run"];
 

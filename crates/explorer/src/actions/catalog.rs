@@ -1,0 +1,350 @@
+//! The actions that have a generic form.
+
+use serde_json::value::RawValue;
+
+use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
+use super::{Action, Field, Input};
+use crate::client::{Call, Result, invalid};
+use crate::params::Params;
+
+const fn field(name: &'static str, label: &'static str, input: Input) -> Field {
+    Field { name, label, input }
+}
+
+const HUB: Field = field("hub", "Task hub", Hub);
+const HUB_TARGET: Field = field("hub", "Task hub", Target);
+const INSTANCE: Field = field("id", "Instance", Target);
+const ENTITY: Field = field("id", "Entity", Target);
+const SCHEDULE: Field = field("id", "Schedule", Target);
+const REASON: Field = field("reason", "Reason", Text("Optional"));
+const DATA: Field = field("data", "Data (JSON)", Json);
+const POINT: Field = field("at", "Restore point", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
+
+pub(super) const ACTIONS: &[Action] = &[
+    Action {
+        verb: "instance start",
+        label: "Start instance",
+        effect: "Starts an orchestration. It runs once a worker that has registered its name is connected.",
+        is_destructive: false,
+        fields: &[
+            HUB,
+            field("name", "Orchestration name", Argument),
+            field("id", "Instance ID", Text("Generated if empty")),
+            field("orchestration-version", "Version", Text("Optional")),
+            field("input", "Input (JSON)", Json),
+            field("tag", "Tags (one name=value per line)", Lines),
+        ],
+        call: start,
+        result: "instance",
+        done: "Instance started",
+    },
+    Action {
+        verb: "instance raise",
+        label: "Raise event",
+        effect: "Sends an external event. It is kept until the orchestration waits for it.",
+        is_destructive: false,
+        fields: &[HUB, INSTANCE, field("event", "Event name", Argument), DATA],
+        call: |hub, form| {
+            Ok(api::raise_event(hub, form.get("id"), form.get("event"), json(form, "data")?.as_deref())
+                .into())
+        },
+        result: "instance",
+        done: "Event raised",
+    },
+    Action {
+        verb: "instance suspend",
+        label: "Suspend",
+        effect: "Stops the orchestration until it is resumed. Events and results are kept.",
+        is_destructive: false,
+        fields: &[HUB, INSTANCE, REASON],
+        call: |hub, form| Ok(api::suspend_instance(hub, form.get("id"), &reason(form)).into()),
+        result: "instance",
+        done: "Suspension requested",
+    },
+    Action {
+        verb: "instance resume",
+        label: "Resume",
+        effect: "Continues a suspended or stuck orchestration.",
+        is_destructive: false,
+        fields: &[HUB, INSTANCE, REASON],
+        call: |hub, form| Ok(api::resume_instance(hub, form.get("id"), &reason(form)).into()),
+        result: "instance",
+        done: "Resumption requested",
+    },
+    Action {
+        verb: "instance terminate",
+        label: "Terminate",
+        effect: "Ends the instance. Running activities are not interrupted, and no compensation runs.",
+        is_destructive: true,
+        fields: &[
+            HUB,
+            INSTANCE,
+            field("result", "Output (JSON)", Json),
+            field("not-recursive", "Leave sub-orchestrations running", Flag),
+        ],
+        call: terminate,
+        result: "instance",
+        done: "Termination requested",
+    },
+    Action {
+        verb: "instance rewind",
+        label: "Rewind",
+        effect: "Runs the failed steps again and keeps the completed ones. Fix the cause first.",
+        is_destructive: false,
+        fields: &[
+            HUB,
+            INSTANCE,
+            REASON,
+            field("all-failures", "Also retry steps that failed while other branches continued", Flag),
+        ],
+        call: rewind,
+        result: "instance",
+        done: "Instance rewound",
+    },
+    Action {
+        verb: "instance restart",
+        label: "Restart",
+        effect: "Deletes the history and output, then runs every step again with the same ID and input.",
+        is_destructive: true,
+        fields: &[HUB, INSTANCE],
+        call: |hub, form| Ok(api::restart_instance(hub, form.get("id")).into()),
+        result: "instance",
+        done: "Instance restarted",
+    },
+    Action {
+        verb: "instance purge",
+        label: "Purge",
+        effect: "Deletes the instance and its history. Only a backup can bring it back.",
+        is_destructive: true,
+        fields: &[HUB, INSTANCE, field("recursive", "Also purge sub-orchestrations", Flag)],
+        call: |hub, form| {
+            Ok(api::purge_instance(
+                hub,
+                form.get("id"),
+                &api::PurgeQuery { recursive: form.has("recursive") },
+            )
+            .into())
+        },
+        result: "instances",
+        done: "Instance purged",
+    },
+    Action {
+        verb: "entity signal",
+        label: "Signal",
+        effect: "Sends a one-way operation to the entity.",
+        is_destructive: false,
+        fields: &[HUB, ENTITY, field("operation", "Operation", Argument), DATA],
+        call: signal,
+        result: "entity",
+        done: "Signal sent",
+    },
+    Action {
+        verb: "entity resume",
+        label: "Resume",
+        effect: "Offers a stuck entity to workers again. Fix the cause first.",
+        is_destructive: false,
+        fields: &[HUB, ENTITY],
+        call: |hub, form| Ok(api::resume_entity(hub, form.get("id")).into()),
+        result: "entity",
+        done: "Entity resumed",
+    },
+    Action {
+        verb: "schedule pause",
+        label: "Pause",
+        effect: "Starts no more runs until the schedule is resumed.",
+        is_destructive: false,
+        fields: &[HUB, SCHEDULE, REASON],
+        call: |hub, form| Ok(api::pause_schedule(hub, form.get("id"), &reason(form)).into()),
+        result: "schedules",
+        done: "Schedule paused",
+    },
+    Action {
+        verb: "schedule resume",
+        label: "Resume",
+        effect: "Continues the schedule from the current time.",
+        is_destructive: false,
+        fields: &[HUB, SCHEDULE],
+        call: |hub, form| Ok(api::resume_schedule(hub, form.get("id")).into()),
+        result: "schedules",
+        done: "Schedule resumed",
+    },
+    Action {
+        verb: "schedule trigger",
+        label: "Run now",
+        effect: "Starts one extra run.",
+        is_destructive: false,
+        fields: &[HUB, SCHEDULE],
+        call: |hub, form| Ok(api::trigger_schedule(hub, form.get("id")).into()),
+        result: "instance",
+        done: "Run started",
+    },
+    Action {
+        verb: "lease abort",
+        label: "Abort the move",
+        effect: "Returns the task hub to its previous owner with a new epoch.",
+        is_destructive: true,
+        fields: &[HUB_TARGET],
+        call: |hub, _| Ok(api::abort_lease_move(hub).into()),
+        result: "sites",
+        done: "Move aborted",
+    },
+    Action {
+        verb: "lease approve",
+        label: "Approve failback",
+        effect: "Lets the task hub return to its preferred site.",
+        is_destructive: false,
+        fields: &[HUB_TARGET],
+        call: |hub, _| Ok(api::approve_failback(hub).into()),
+        result: "sites",
+        done: "Failback approved",
+    },
+    Action {
+        verb: "backup enable",
+        label: "Enable backup",
+        effect: "Archives the task hub continuously. Every node must be able to write to the location.",
+        is_destructive: false,
+        fields: &[HUB_TARGET, field("to", "Location", Text("s3://, az://, gs:// or file:// URL"))],
+        call: enable_backup,
+        result: "backups",
+        done: "Backup enabled",
+    },
+    Action {
+        verb: "backup create",
+        label: "Back up now",
+        effect: "Waits until every write acknowledged so far is restorable.",
+        is_destructive: false,
+        fields: &[HUB_TARGET],
+        call: |hub, _| Ok(api::create_backup(hub, &api::CreateBackupQuery::default()).into()),
+        result: "task",
+        done: "",
+    },
+    Action {
+        verb: "backup verify",
+        label: "Verify",
+        effect: "Reads a restore point from the archive and checks it. The task hub is not changed.",
+        is_destructive: false,
+        fields: &[HUB_TARGET, POINT],
+        call: |hub, form| Ok(api::verify_backup(hub, &source(form)).into()),
+        result: "task",
+        done: "",
+    },
+    Action {
+        verb: "hub restore",
+        label: "Preview restore",
+        effect: "Shows what a restore would undo and repeat. Nothing changes until you confirm the preview.",
+        is_destructive: false,
+        fields: &[
+            HUB_TARGET,
+            POINT,
+            field("as", "Restore as a new hub named", Text("")),
+            field("replace", "Replace the live hub instead", Flag),
+        ],
+        call: plan_restore,
+        result: "task",
+        done: "",
+    },
+    Action {
+        verb: "backup cancel",
+        label: "Cancel restore",
+        effect: "Stops a restore that has not created its task hub yet.",
+        is_destructive: true,
+        fields: &[field("id", "Restore", Target)],
+        call: |_, form| Ok(api::cancel_restore(form.number("id")?).into()),
+        result: "restore",
+        done: "",
+    },
+    Action {
+        verb: "hub thaw",
+        label: "Thaw",
+        effect: "Resumes a frozen task hub. Overdue timers fire and open activities run at once.",
+        is_destructive: true,
+        fields: &[
+            HUB_TARGET,
+            field("accept-single-copy", "Thaw even with fewer replicas than the minimum", Flag),
+        ],
+        call: thaw,
+        result: "instances",
+        done: "Task hub thawed",
+    },
+    Action {
+        verb: "approval approve",
+        label: "Approve",
+        effect: "Lets the requester execute the operation once. You cannot approve your own request.",
+        is_destructive: true,
+        fields: &[field("id", "Request", Target)],
+        call: |_, form| Ok(api::approve(form.number("id")?).into()),
+        result: "approvals",
+        done: "Request approved",
+    },
+];
+
+fn json(form: &Params, name: &str) -> Result<Option<Box<RawValue>>> {
+    let parsed = form.optional(name).filter(|text| !text.trim().is_empty()).map(RawValue::from_string);
+    parsed
+        .transpose()
+        .map_err(|error| invalid(format!("`{name}` is not JSON: {error}. Put text in double quotes.")))
+}
+
+fn reason(form: &Params) -> api::Reason {
+    api::Reason { reason: form.optional("reason") }
+}
+
+fn source(form: &Params) -> api::BackupSource {
+    api::BackupSource { at: form.optional("at"), ..Default::default() }
+}
+
+fn start(hub: &str, form: &Params) -> Result<Call> {
+    let mut new = api::NewInstance {
+        name: form.get("name").to_owned(),
+        id: form.optional("id"),
+        version: form.optional("orchestration-version"),
+        input: json(form, "input")?,
+        ..Default::default()
+    };
+    for line in form.get("tag").lines().filter(|line| !line.is_empty()) {
+        let (name, value) =
+            line.split_once('=').ok_or_else(|| invalid(format!("tag {line:?} is not name=value")))?;
+        new.tags.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(api::start_instance(hub, &new).into())
+}
+
+fn terminate(hub: &str, form: &Params) -> Result<Call> {
+    let body =
+        api::Termination { output: json(form, "result")?, recursive: Some(!form.has("not-recursive")) };
+    Ok(api::terminate_instance(hub, form.get("id"), &body).into())
+}
+
+fn rewind(hub: &str, form: &Params) -> Result<Call> {
+    let query = api::RewindQuery { all_failures: form.has("all-failures") };
+    Ok(api::rewind_instance(hub, form.get("id"), &query, &reason(form)).into())
+}
+
+fn signal(hub: &str, form: &Params) -> Result<Call> {
+    let (query, data) = (api::SignalQuery::default(), json(form, "data")?);
+    Ok(api::signal_entity(hub, form.get("id"), form.get("operation"), &query, data.as_deref()).into())
+}
+
+fn enable_backup(hub: &str, form: &Params) -> Result<Call> {
+    // An empty location would disable backup.
+    let location = api::BackupSpec { to: form.required("to")?.to_owned(), keep_days: None };
+    Ok(api::set_backup(hub, &api::BackupDryRun::default(), &location).into())
+}
+
+fn plan_restore(hub: &str, form: &Params) -> Result<Call> {
+    if form.has("as") == form.has("replace") {
+        return Err(invalid("either name a new hub or choose to replace the live one".to_owned()));
+    }
+    let target = api::RestoreTarget {
+        hub: hub.to_owned(),
+        new_name: form.optional("as"),
+        replace: form.has("replace"),
+    };
+    let request = api::RestoreRequest { hubs: vec![target], source: source(form), no_preview: false };
+    Ok(api::plan_restore(&request).into())
+}
+
+fn thaw(hub: &str, form: &Params) -> Result<Call> {
+    let query = api::ThawQuery { accept_single_copy: form.has("accept-single-copy"), ..Default::default() };
+    Ok(api::thaw_hub(hub, &query).into())
+}

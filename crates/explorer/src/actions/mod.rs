@@ -1,0 +1,164 @@
+//! Actions that are one API call: a form with its effect and command line, then a redirect to the result.
+
+mod catalog;
+
+use api::ProblemBody;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::client::{Call, Result, decode, not_found};
+use crate::context::Context;
+use crate::params::Params;
+use crate::routes::Reply;
+use crate::shell::CommandLine;
+use crate::view::{self, Page, Tone};
+
+struct Action {
+    /// The CLI verb, which also identifies the action in URLs.
+    verb: &'static str,
+    label: &'static str,
+    effect: &'static str,
+    is_destructive: bool,
+    fields: &'static [Field],
+    call: fn(hub: &str, form: &Params) -> Result<Call>,
+    /// The page that shows the result.
+    result: &'static str,
+    /// Shown there after success, unless it is empty.
+    done: &'static str,
+}
+
+/// A form field. Its name is also that of the CLI option.
+struct Field {
+    name: &'static str,
+    label: &'static str,
+    input: Input,
+}
+
+#[derive(Clone, Copy)]
+enum Input {
+    /// The task hub, as `--hub`.
+    Hub,
+    /// A positional argument that comes from the link.
+    Target,
+    /// A positional argument that the user enters.
+    Argument,
+    /// An option, with its placeholder.
+    Text(&'static str),
+    Json,
+    /// A repeatable option, one value per line.
+    Lines,
+    Flag,
+}
+
+/// The response fields that select the result page.
+#[derive(Default, Deserialize)]
+struct Outcome {
+    id: Option<String>,
+    changed: Option<bool>,
+}
+
+fn find(verb: &str) -> Result<&'static Action> {
+    let action = catalog::ACTIONS.iter().find(|action| action.verb == verb);
+    action.ok_or_else(|| not_found("the explorer has no such action".to_owned()))
+}
+
+/// A link to the form of an action on the object `id`.
+pub(crate) fn button(ctx: &Context<'_>, verb: &str, id: &str) -> Markup {
+    html! {
+        @if let Ok(action) = find(verb) {
+            a.button.risky[action.is_destructive] href=(ctx.url("action", &[("verb", verb), ("id", id)])) {
+                (action.label)
+            }
+        }
+    }
+}
+
+/// The message after an action. The URL only selects it, so a link cannot inject text.
+pub(crate) fn confirmation(ctx: &Context<'_>) -> Markup {
+    match (ctx.params.get("done"), find(ctx.params.get("done"))) {
+        ("unchanged", _) => view::notice(
+            Tone::Neutral,
+            "Nothing changed",
+            "The target was already in that state or had finished, or the form was submitted twice.",
+        ),
+        (_, Ok(action)) if !action.done.is_empty() => view::notice(Tone::Good, action.done, ""),
+        _ => Markup::default(),
+    }
+}
+
+pub(crate) fn page(ctx: &Context<'_>) -> Result<Page> {
+    form(ctx, None)
+}
+
+pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
+    let action = find(ctx.params.get("verb"))?;
+    let outcome = match execute(ctx, action).await {
+        Ok(outcome) => outcome,
+        Err(problem) => return form(ctx, Some(&problem)).map(Reply::Page),
+    };
+    let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
+    let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
+    Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done)])))
+}
+
+async fn execute(ctx: &Context<'_>, action: &Action) -> Result<Outcome> {
+    for field in action.fields.iter().filter(|it| matches!(it.input, Input::Target | Input::Argument)) {
+        ctx.params.required(field.name)?;
+    }
+    let call = (action.call)(&ctx.hub, &ctx.params)?.header("idempotency-key", ctx.params.optional("key"));
+    Ok(decode(&ctx.api.send(call).await?).unwrap_or_default())
+}
+
+/// The command line that does the same as the form.
+pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
+    let action = find(ctx.params.get("verb"))?;
+    let line = action.fields.iter().fold(CommandLine::new(action.verb), |line, field| {
+        let value = ctx.params.get(field.name);
+        match field.input {
+            Input::Target | Input::Argument => {
+                line.argument(view::format::or(value, &field.name.to_uppercase()))
+            }
+            Input::Hub | Input::Text(_) | Input::Json => line.option(field.name, value),
+            Input::Lines => value.lines().fold(line, |line, value| line.option(field.name, value)),
+            Input::Flag => line.flag(field.name, !value.is_empty()),
+        }
+    });
+    Ok(line.to_string())
+}
+
+fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Result<Page> {
+    let action = find(ctx.params.get("verb"))?;
+    // After an unknown outcome, a retry must have the same idempotency key.
+    let key = refusal.filter(|it| it.status >= 500).and_then(|_| ctx.params.optional("key"));
+    let line = command(ctx)?;
+    let body = html! {
+        @if let Some(refusal) = refusal { (view::problem(refusal)) }
+        form.card.stack.narrow method="post" action="./action" data-command {
+            p { (view::prose(action.effect)) }
+            input type="hidden" name="verb" value=(action.verb);
+            input type="hidden" name="hub" value=(ctx.hub);
+            input type="hidden" name="key" value=(key.unwrap_or_else(|| ctx.api.host.fresh_id()));
+            @for field in action.fields { (input(field, ctx.params.get(field.name))) }
+            div.buttons {
+                button.button.(if action.is_destructive { "danger" } else { "accent" }) { (action.label) }
+                button.button.scripted type="button" data-back { "Back" }
+            }
+            (view::command(&line))
+        }
+    };
+    Ok(Page { status: refusal.map_or(200, |it| it.status), ..Page::fixed(action.label, body) })
+}
+
+fn input(&Field { name, label, input }: &Field, value: &str) -> Markup {
+    match input {
+        Input::Hub | Input::Target => html! { label { (label) input name=(name) value=(value) readonly; } },
+        Input::Argument => html! { label { (label) input name=(name) value=(value) required autofocus; } },
+        Input::Text(hint) => html! { label { (label) input name=(name) value=(value) placeholder=(hint); } },
+        Input::Json | Input::Lines => html! {
+            label { (label) textarea name=(name) rows="4" spellcheck="false" { (value) } }
+        },
+        Input::Flag => html! {
+            label.check { input type="checkbox" name=(name) checked[!value.is_empty()]; (label) }
+        },
+    }
+}

@@ -1,0 +1,51 @@
+//! The web explorer: HTML pages rendered from the admin API.
+//!
+//! The explorer has no state and no privileges. It sends every read and action to the API with the user's
+//! credential, so the API's roles and audit log apply.
+//!
+//! All pages are in one directory, link to each other relatively and take IDs as query parameters. They therefore
+//! work behind any path prefix, and a browser cannot normalise an ID such as `..`.
+//!
+//! To add a page, write a module in `pages`, then list it in `routes` and in `view::frame`. An action that is
+//! one API call needs only an entry in `actions::catalog`.
+
+mod actions;
+mod assets;
+mod client;
+mod context;
+mod pages;
+mod params;
+mod routes;
+mod session;
+mod shell;
+mod timeline;
+mod view;
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+
+/// Largest form body. Forms are read before authentication, so the limit is small.
+pub const FORM_BYTES_MAX: usize = 256 << 10;
+
+/// A response that is being produced.
+pub type PendingResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send + 'a>>;
+
+/// The services of the node that serves the explorer.
+pub trait Host: Send + Sync {
+    /// Calls the admin API as if the request had arrived on the browser's connection.
+    fn send(&self, request: Request<String>) -> PendingResponse<'_>;
+    /// Time since the Unix epoch.
+    fn now(&self) -> Duration;
+    /// A new random ID.
+    fn fresh_id(&self) -> String;
+}
+
+/// Answers a request for `/ui/…`. Its body is `None` if it was too large or did not arrive.
+///
+/// The host must already have rejected an `Origin` other than its own.
+pub fn respond(host: &dyn Host, request: Request<Option<Bytes>>) -> PendingResponse<'_> {
+    Box::pin(routes::respond(host, request))
+}

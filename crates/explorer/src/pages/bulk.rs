@@ -1,0 +1,102 @@
+//! Bulk actions: a preview count, then batches. Each response holds the form that runs the next batch.
+
+use api::{BulkAction, BulkRequest, BulkResult};
+use maud::html;
+
+use super::filters;
+use crate::client::{Result, invalid};
+use crate::context::Context;
+use crate::view::format::{clip, label, number, plural};
+use crate::view::{self, Page, Tone};
+
+const PREVIEW_MS_MAX: i64 = 20_000;
+const BATCH_SIZE: usize = 500;
+
+fn request(ctx: &Context<'_>, dry_run: bool) -> Result<BulkRequest> {
+    let action = ctx.params.get("verb").parse().map_err(|error| invalid(format!("`verb`: {error}")))?;
+    Ok(BulkRequest { action, dry_run, ..BulkRequest::default() })
+}
+
+fn scope(action: BulkAction) -> &'static str {
+    match action {
+        BulkAction::Suspend => "Suspends the matching instances that are pending or running.",
+        BulkAction::Resume => "Resumes the matching instances that are suspended or stuck.",
+        BulkAction::Terminate => "Ends the unfinished matches and all of their sub-orchestrations.",
+        BulkAction::Rewind => "Runs the failed steps of the failed matches again.",
+        BulkAction::Restart => "Deletes the histories of the finished matches and runs every step again.",
+        BulkAction::Purge => "Deletes the finished matches. Only a backup can bring them back.",
+    }
+}
+
+pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
+    let (request, params) = (request(ctx, true)?, ctx.params.with(&[("cursor", "")]));
+    let (mut query, mut total) = (filters::query(&params), 0);
+    let last = loop {
+        let part = ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await?;
+        total += part.matched;
+        if part.next.is_none() || ctx.elapsed_ms() > PREVIEW_MS_MAX {
+            break part;
+        }
+        query.cursor = part.next;
+    };
+    // Instances that are created after the preview must not be affected.
+    let params = params.with(&[("created_before", &last.created_before), ("total", &total.to_string())]);
+    let verb = request.action.as_str();
+    let count =
+        format!("{}{}", if last.next.is_some() { "at least " } else { "" }, plural(total, "instance"));
+    let body = html! {
+        form.card.stack.narrow method="post" action="./bulk" {
+            h2 { "This affects " (count) " in " (ctx.hub) }
+            p { (scope(request.action)) " Instances created from now on are left out." }
+            @if !filters::is_narrowed(&ctx.params) && !ctx.params.has("status") {
+                (view::notice(Tone::Warning, "No filter is set", "The action applies to the whole task hub."))
+            }
+            (view::hidden(&params))
+            div.buttons {
+                @if total > 0 || last.next.is_some() { button.button.danger { (label(verb)) " " (count) } }
+                a.button href=(ctx.url_with("instances", &[("verb", "")])) { "Back to the matches" }
+            }
+            (filters::command(verb, &params))
+        }
+    };
+    Ok(Page::fixed(&format!("Bulk {verb}"), body))
+}
+
+pub(crate) async fn apply(ctx: &Context<'_>) -> Result<Page> {
+    let (request, total) = (request(ctx, false)?, ctx.params.number::<u64>("total")?);
+    let query = api::InstanceQuery { limit: Some(BATCH_SIZE), ..filters::query(&ctx.params) };
+    let (batch, error) = match ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await {
+        Ok(batch) => (batch, None),
+        Err(problem) => {
+            (BulkResult { next: Some(query.cursor.unwrap_or_default()), ..Default::default() }, Some(problem))
+        }
+    };
+    let add = |name: &str, count: u64| ctx.params.number(name).unwrap_or(0_u64).saturating_add(count);
+    let (changed, failed) = (add("changed", batch.changed), add("failed", batch.failures.len() as u64));
+    let summary = format!("{} changed, {} failed", plural(changed, "instance"), number(failed));
+    let failures = html! {
+        @for it in &batch.failures {
+            tr { td { (view::instance_link(ctx, &it.id)) } td { (clip(&it.detail, 300)) " " (view::code(&it.code)) } }
+        }
+    };
+    let body = html! {
+        @if let Some(problem) = &error { (view::problem(problem)) }
+        @if let Some(cursor) = &batch.next {
+            // The script continues on its own only while nothing needs the user's attention.
+            form.card.stack.narrow method="post" action="./bulk" data-continue[error.is_none() && batch.failures.is_empty()] {
+                label { (summary) progress value=(changed.saturating_add(failed)) max=(total) {} }
+                (view::hidden(&ctx.params.with(&[
+                    ("cursor", cursor), ("changed", &changed.to_string()), ("failed", &failed.to_string()),
+                ])))
+                div.buttons { button.button.danger { "Continue" } a.button href=(ctx.url("instances", &[])) { "Stop" } }
+            }
+        } @else {
+            (view::notice(if failed == 0 { Tone::Good } else { Tone::Warning }, "Finished", &summary))
+        }
+        @if !batch.failures.is_empty() { (view::card("Failures in this batch", &view::table(&["Instance", "Cause"], &failures))) }
+    };
+    Ok(Page {
+        status: error.map_or(200, |it| it.status),
+        ..Page::fixed(&format!("Bulk {}", request.action), body)
+    })
+}

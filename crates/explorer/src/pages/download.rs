@@ -1,0 +1,40 @@
+//! Downloads a whole value that a page may have truncated.
+
+use api::{Failure, HistoryEvent};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::history::HistoryReader;
+use crate::client::{Result, invalid, not_found};
+use crate::context::Context;
+use crate::routes::Reply;
+
+pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
+    let id = ctx.params.required("id")?;
+    let instance = ctx.read(api::show_instance(&ctx.hub, id));
+    let (name, value) = match ctx.params.get("part") {
+        "input" => ("input", instance.await?.input),
+        "output" => ("output", instance.await?.output),
+        "status" => ("custom-status", instance.await?.custom_status),
+        "failure" if ctx.params.has("event") => ("failure", encode(event(ctx, id).await?.failure)),
+        "failure" => ("failure", encode(instance.await?.failure)),
+        "value" => ("value", event(ctx, id).await?.value),
+        "state" => ("state", ctx.read(api::show_entity(&ctx.hub, id)).await?.state),
+        other => return Err(invalid(format!("there is no part {other:?}"))),
+    };
+    let value = value.ok_or_else(|| not_found(format!("{id:?} has no {name}")))?;
+    Ok(Reply::Download { name, json: Box::<str>::from(value).into() })
+}
+
+fn encode(failure: Option<Failure>) -> Option<Box<RawValue>> {
+    to_raw_value(&failure?).ok()
+}
+
+async fn event(ctx: &Context<'_>, id: &str) -> Result<HistoryEvent> {
+    let (number, mut reader) = (ctx.params.number::<u64>("event")?, HistoryReader::new(ctx, id));
+    while !reader.is_done() {
+        if let Some(event) = reader.next_page().await?.into_iter().find(|it| it.number == number) {
+            return Ok(event);
+        }
+    }
+    Err(not_found(format!("the history of {id:?} has no event {number}")))
+}

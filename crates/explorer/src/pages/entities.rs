@@ -1,0 +1,98 @@
+//! Entities and their locks.
+
+use api::Entity;
+use maud::{Markup, html};
+
+use crate::actions;
+use crate::client::Result;
+use crate::context::Context;
+use crate::shell::CommandLine;
+use crate::view::format::{bytes, label, relative};
+use crate::view::{self, Page, Tone, fact, value};
+
+const WAITERS_MAX: usize = 5;
+
+pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
+    let (show, prefix) = (ctx.params.get("show"), ctx.params.get("prefix"));
+    let query = api::EntityQuery {
+        prefix: ctx.params.optional("prefix"),
+        locked: show == "locked",
+        stuck: show == "stuck",
+        cursor: ctx.params.optional("cursor"),
+        ..Default::default()
+    };
+    let list = ctx.read(api::list_entities(&ctx.hub, &query)).await?;
+    let rows = html! {
+        @for it in &list.entities {
+            tr {
+                td { (view::instance_link(ctx, &it.id)) @if it.stuck.is_some() { " " (view::badge(Tone::Bad, "Stuck")) } }
+                td { (it.state_bytes.map_or_else(|| "None".to_owned(), |size| bytes(size.into()))) }
+                td { (it.backlog) }
+                td { (lock(ctx, it)) }
+                td { (relative(&it.modified_at, ctx.now)) }
+            }
+        }
+    };
+    let body = html! {
+        form.card action="./entities" {
+            (view::hidden(&ctx.params.with(&[("prefix", ""), ("cursor", "")])))
+            div.fields {
+                label { "ID prefix" input name="prefix" value=(prefix) placeholder="@name@key"; }
+                button.button.accent { "Search" }
+            }
+        }
+        (view::staleness(list.as_of.as_ref()))
+        section.card {
+            nav.tabs aria-label="State" {
+                @for (it, text) in [("", "All"), ("locked", "Locked"), ("stuck", "Stuck")] {
+                    (view::tab(&ctx.url_with("entities", &[("show", it), ("cursor", "")]), show == it, &text))
+                }
+            }
+            @if list.entities.is_empty() {
+                (view::empty("No entities match", "An entity exists once a client or orchestration has signalled it."))
+            } @else { (view::table(&["Entity", "State", "Pending operations", "Lock", "Modified"], &rows)) }
+            (view::pager(ctx, "entities", list.next.as_deref()))
+        }
+        (CommandLine::new("entity list").option("hub", &ctx.hub).option("prefix", prefix)
+            .flag("locked", query.locked).flag("stuck", query.stuck))
+    };
+    Ok(Page::live("Entities and locks", body))
+}
+
+pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
+    let id = ctx.params.required("id")?;
+    let entity = ctx.read(api::show_entity(&ctx.hub, id)).await?;
+    let body = html! {
+        (view::staleness(entity.as_of.as_ref()))
+        @if let Some(why) = &entity.stuck { (view::notice(Tone::Bad, "No worker can run this entity", why)) }
+        section.card { dl.facts {
+            (fact("Name", &entity.name))
+            (fact("Key", &entity.key))
+            (fact("Modified", &relative(&entity.modified_at, ctx.now)))
+            (fact("Pending operations", &entity.backlog))
+            (fact("Lock", &lock(ctx, &entity)))
+        } }
+        (view::card("State", &value::json(entity.state.as_deref(), &ctx.url("download", &[("id", id), ("part", "state")]))))
+    };
+    let buttons = html! {
+        (actions::button(ctx, "entity signal", id))
+        @if entity.stuck.is_some() { (actions::button(ctx, "entity resume", id)) }
+    };
+    Ok(Page { buttons, ..Page::live(id, body) })
+}
+
+fn lock(ctx: &Context<'_>, entity: &Entity) -> Markup {
+    let Some(lock) = &entity.locked_by else { return html! { span.muted { "Free" } } };
+    html! {
+        "Taken by " (view::instance_link(ctx, &lock.instance)) " " (relative(&lock.since, ctx.now))
+        @for (issue, code) in lock.issues.iter().zip(&lock.codes) {
+            " " (view::badge(Tone::Bad, &label(issue.as_str()))) " " (view::code(code))
+        }
+        @if !lock.waiting.is_empty() {
+            p.muted {
+                (lock.waiting.len()) " waiting:"
+                @for id in lock.waiting.iter().take(WAITERS_MAX) { " " (view::instance_link(ctx, id)) }
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Instance filters as a form, an API query and command-line options.
+
+use api::InstanceQuery;
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::params::Params;
+use crate::shell::CommandLine;
+use crate::view;
+
+/// Parameter names and labels.
+const TEXTS: [(&str, &str); 5] = [
+    ("id_contains", "ID contains"),
+    ("name", "Name"),
+    ("version", "Version"),
+    ("tag", "Tag (name or name=value)"),
+    ("custom_status", "Custom status contains"),
+];
+const TIMES: [(&str, &str); 4] = [
+    ("created_from", "Created from (UTC)"),
+    ("created_before", "Created before (UTC)"),
+    ("updated_from", "Updated from (UTC)"),
+    ("updated_before", "Updated before (UTC)"),
+];
+
+/// Completes the value of a `datetime-local` input to RFC 3339.
+fn time(params: &Params, name: &str) -> Option<String> {
+    params.optional(name).map(|text| match text.len() {
+        16 => text + ":00Z",
+        19 => text + "Z",
+        _ => text,
+    })
+}
+
+pub(super) fn query(params: &Params) -> InstanceQuery {
+    InstanceQuery {
+        status: params.optional("status"),
+        prefix: params.optional("prefix"),
+        id_contains: params.optional("id_contains"),
+        name: params.optional("name"),
+        version: params.optional("version"),
+        tag: params.all("tag"),
+        custom_status: params.optional("custom_status"),
+        created_from: time(params, "created_from"),
+        created_before: time(params, "created_before"),
+        updated_from: time(params, "updated_from"),
+        updated_before: time(params, "updated_before"),
+        cursor: params.optional("cursor"),
+        ..InstanceQuery::default()
+    }
+}
+
+/// Whether any filter other than the status is set.
+pub(super) fn is_narrowed(params: &Params) -> bool {
+    params.has("prefix") || TEXTS.iter().chain(&TIMES).any(|(name, _)| params.has(name))
+}
+
+pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
+    let mut line = CommandLine::new(&format!("instance {verb}"));
+    for name in ["hub", "status", "prefix"].into_iter().chain(TEXTS.map(|it| it.0)) {
+        for value in params.all(name) {
+            line = line.option(&name.replace('_', "-"), &value);
+        }
+    }
+    for (name, _) in TIMES {
+        line = line.option(&name.replace('_', "-"), &time(params, name).unwrap_or_default());
+    }
+    line
+}
+
+pub(super) fn form(ctx: &Context<'_>) -> Markup {
+    let params = &ctx.params;
+    html! {
+        form.card action="./instances" {
+            (view::hidden(&Params::default().with(&[("hub", &ctx.hub), ("status", params.get("status"))])))
+            div.fields {
+                @for (name, label) in TEXTS { label { (label) input name=(name) value=(params.get(name)); } }
+                @for tag in params.all("tag").iter().skip(1) { label { "And tag" input name="tag" value=(tag); } }
+                button.button.accent { "Search" }
+                @if is_narrowed(params) { a.button href=(ctx.url("instances", &[])) { "Clear" } }
+            }
+            details open[params.has("prefix") || TIMES.iter().any(|(name, _)| params.has(name))] {
+                summary { "Time and prefix" }
+                div.fields {
+                    @for (name, label) in TIMES {
+                        label { (label) input type="datetime-local" name=(name) value=(params.get(name)); }
+                    }
+                    label { "ID prefix" input name="prefix" value=(params.get("prefix")); }
+                }
+            }
+        }
+    }
+}

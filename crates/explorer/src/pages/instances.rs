@@ -1,0 +1,123 @@
+//! Instance search.
+
+use api::{BulkAction, Hub, Instance, InstanceList, Status};
+use maud::{Markup, html};
+
+use super::{filters, overview};
+use crate::actions;
+use crate::client::Result;
+use crate::context::Context;
+use crate::view::format::{between, clip, label, number, parse_time, relative};
+use crate::view::{self, Page, Tone, value};
+
+const PAGE_SIZE: usize = 50;
+/// After this long, a search returns what it has, with a link to continue.
+const SEARCH_MS_MAX: i64 = 3_000;
+
+pub(crate) async fn page(ctx: &Context<'_>) -> Page {
+    let (hub, list) = tokio::join!(ctx.read(api::show_hub(&ctx.hub)), search(ctx));
+    let body = html! {
+        div.banners {
+            @if let Some(hub) = hub.as_ref().ok().filter(|hub| !hub.freezes.is_empty()) {
+                (view::notice(Tone::Warning, &format!("This task hub is frozen ({})", hub.freezes.join(", ")),
+                    "No work runs until it is thawed on the Backups page."))
+            }
+            @if let Ok(list) = &list { (view::staleness(list.as_of.as_ref())) }
+        }
+        (filters::form(ctx))
+        section.card {
+            (status_tabs(ctx, hub.as_ref().ok().filter(|_| !filters::is_narrowed(&ctx.params))))
+            (list.as_ref().map_or_else(|problem| view::problem(problem), |list| results(ctx, list)))
+        }
+        (filters::command("list", &ctx.params))
+    };
+    let buttons = html! {
+        details.dropdown.end {
+            summary.button { "Bulk action" }
+            div {
+                @for verb in BulkAction::ALL.map(BulkAction::as_str) {
+                    a href=(ctx.url_with("bulk", &[("verb", verb), ("cursor", "")])) { (label(verb)) " all matches…" }
+                }
+            }
+        }
+        (actions::button(ctx, "instance start", ""))
+    };
+    Page { buttons, status: list.map_or_else(|it| it.status, |_| 200), ..Page::live("Instances", body) }
+}
+
+/// Fills a page. One API request examines a bounded number of rows, so it may return fewer.
+async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
+    let (mut query, mut found) = (filters::query(&ctx.params), InstanceList::default());
+    loop {
+        query.limit = Some(PAGE_SIZE - found.instances.len());
+        let page = ctx.read(api::list_instances(&ctx.hub, &query)).await?;
+        found.instances.extend(page.instances);
+        found.as_of = found.as_of.or(page.as_of);
+        if page.next.is_none() || found.instances.len() >= PAGE_SIZE || ctx.elapsed_ms() > SEARCH_MS_MAX {
+            found.next = page.next;
+            break;
+        }
+        query.cursor = page.next;
+    }
+    // Sorting one page of several would suggest that it holds the newest instances.
+    if found.next.is_none() && !ctx.params.has("cursor") {
+        found.instances.sort_by(|a, b| b.created_at.cmp(&a.created_at));
+    }
+    Ok(found)
+}
+
+fn status_tabs(ctx: &Context<'_>, hub: Option<&Hub>) -> Markup {
+    let tab = |status: &str, count: Option<u64>| {
+        let text = html! { (label(view::format::or(status, "all"))) @if let Some(it) = count { small { (number(it)) } } };
+        let is_current = ctx.params.get("status").split(',').any(|it| it == status);
+        view::tab(&ctx.url_with("instances", &[("status", status), ("cursor", "")]), is_current, &text)
+    };
+    html! {
+        nav.tabs aria-label="Status" {
+            (tab("", hub.and_then(|hub| overview::instances(hub, &Status::ALL))))
+            @for it in Status::ALL { (tab(it.as_str(), hub.and_then(|hub| overview::instances(hub, &[it])))) }
+            (tab("stuck", hub.and_then(|hub| hub.stuck)))
+        }
+    }
+}
+
+fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
+    html! {
+        @if !list.instances.is_empty() {
+            (table(ctx, &list.instances))
+            @if list.next.is_some() { p.muted { "Listed by partition. Filter by time to see the newest instances." } }
+        } @else if list.next.is_some() {
+            (view::empty("No matches so far", "Part of the hub was searched. Continue with the next page."))
+        } @else if filters::is_narrowed(&ctx.params) || ctx.params.has("status") {
+            (view::empty("No instance matches", "Names, versions and tags must match exactly. Try fewer filters."))
+        } @else {
+            (view::empty("No instances yet", "Start one from an SDK client, or with the button above."))
+        }
+        (view::pager(ctx, "instances", list.next.as_deref()))
+    }
+}
+
+fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
+    let rows = html! {
+        @for it in instances {
+            tr {
+                td { (view::status(it.status)) }
+                td { (view::instance_link(ctx, &it.id)) }
+                td { (clip(&it.name, 60)) @if let Some(version) = &it.version { " " span.muted { (clip(version, 20)) } } }
+                td { (relative(&it.created_at, ctx.now)) }
+                td.nowrap { (duration(it, ctx.now)) }
+                td.muted {
+                    @if let Some(failure) = &it.failure { (clip(&failure.message, 70)) " " }
+                    @if let Some(waiting) = &it.waiting_for { (clip(&super::instance::waiting(waiting), 70)) " " }
+                    (value::tags(ctx, &it.tags, 2))
+                }
+            }
+        }
+    };
+    view::table(&["Status", "Instance", "Name", "Created", "Duration", "Details"], &rows)
+}
+
+pub(super) fn duration(instance: &Instance, now: i64) -> String {
+    let end = instance.completed_at.as_deref().and_then(parse_time).unwrap_or(now);
+    between(parse_time(&instance.created_at).unwrap_or(end), end)
+}

@@ -1,0 +1,52 @@
+//! One node: its location, health and replicas.
+
+use maud::html;
+
+use super::topology::{self, Topology};
+use crate::client::{Result, not_found};
+use crate::context::Context;
+use crate::view::format::{label, or, relative};
+use crate::view::{self, Page, fact};
+
+pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
+    let id = ctx.params.required("id")?;
+    let topology = Topology::read(ctx, &ctx.session.hubs).await?;
+    let node = topology.nodes.iter().find(|node| node.name == id || node.id.to_string() == id);
+    let node = node.ok_or_else(|| not_found(format!("the cluster has no node {id:?}")))?;
+    let rows = html! {
+        @for (hub, partition, replica) in topology.replicas_on(node.id) {
+            @let number = partition.partition;
+            tr {
+                td { a href=(topology::partition_url(hub, number)) { (hub) "/" (number) } }
+                td { (label(topology::role(partition, replica))) }
+                td { (topology::lag(replica.lag)) }
+                td { (topology.health_of(&format!("hub/{hub}/{number}"))) }
+            }
+        }
+    };
+    let body = html! {
+        (topology.caveats)
+        section.card {
+            dl.facts {
+                (fact("Peer address", &or(&node.address, "None")))
+                (fact("Site", &node.site.as_deref().unwrap_or("None")))
+                (fact("Fault domain", &node.fault_domain.as_deref().unwrap_or("None")))
+                (fact("Upgrade domain", &node.upgrade_domain.as_deref().unwrap_or("None")))
+                (fact("Joined", &relative(&node.joined_at, ctx.now)))
+                @if let Some(at) = &node.unresponsive_since { (fact("Last reachable", &relative(at, ctx.now))) }
+                @if let Some(at) = &node.replaced_at { (fact("Replacement starts", &relative(at, ctx.now))) }
+                @if let Some(limit) = node.capacity { (fact("Replica limit", &limit)) }
+                @if let Some(queued) = node.queued { (fact("Queued writes", &queued)) }
+                @for (name, value) in &node.labels { (fact(name, value)) }
+            }
+            @if let Some(health) = &topology.health { (topology::findings(ctx, health, &topology::node_subject(node))) }
+        }
+        (view::card("Replicas", &view::table(&["Partition", "Role", "Lag", "Partition health"], &rows)))
+    };
+    let buttons = html! {
+        @if !node.address.is_empty() {
+            a.button href=(ctx.url("map", &[("level", "node"), ("domain", &node.name)])) { "What if it fails?" }
+        }
+    };
+    Ok(Page { badge: topology.node_badge(node), buttons, ..Page::live(&node.name, body) })
+}

@@ -1,0 +1,191 @@
+//! The overview: health, task hubs and exposure to failures. Each panel fails on its own.
+
+use api::{
+    BackupStatus, ClusterHealth, ClusterNodeState, HealthState, Hub, HubState, InstanceCount, NodeStatus,
+    Status,
+};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+
+use super::{backups, exposure, sites, topology};
+use crate::actions;
+use crate::client::Result;
+use crate::context::Context;
+use crate::params::url;
+use crate::view::format::{number, plural, rfc3339};
+use crate::view::{self, Page, Tone};
+
+const HUBS_PER_PAGE: usize = 25;
+const WARNINGS_UNFOLDED: usize = 3;
+const WARNINGS_MAX: usize = 30;
+
+pub(crate) async fn page(ctx: &Context<'_>) -> Page {
+    let after = ctx.session.hubs.iter().filter(|hub| hub.as_str() > ctx.params.get("cursor"));
+    let names: Vec<&String> = after.take(HUBS_PER_PAGE).collect();
+    let rates = join_all(names.iter().map(|hub| finished_last_minute(ctx, hub)));
+    if ctx.session.credential.as_ref().is_some_and(|it| !it.hubs.is_empty()) {
+        return scoped(ctx, &names, &rates.await).await;
+    }
+    let (status, health, nodes, plan, backup, rates) = tokio::join!(
+        ctx.api.call(api::status()),
+        ctx.api.call(api::show_health(&api::HealthQuery::default())),
+        ctx.api.call(api::list_nodes()),
+        ctx.api.call(api::show_cluster_plan()),
+        async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } },
+        rates
+    );
+    let mut hubs = status.as_ref().map(|it| it.hubs.clone()).unwrap_or_default();
+    hubs.retain(|hub| hub.state == HubState::Active);
+    let total = |statuses: &[Status]| {
+        view::count(status.as_ref().ok().and_then(|_| hubs.iter().map(|hub| instances(hub, statuses)).sum()))
+    };
+    let nodes = nodes.ok().map(|it| it.nodes);
+    let body = html! {
+        div.stats {
+            (view::stat("Nodes", &nodes.as_deref().map_or_else(view::unknown, reachable), "reachable"))
+            (view::stat("Running", &total(&[Status::Running]), "instances"))
+            (view::stat("Completed", &total(&[Status::Completed]), "instances retained"))
+            (view::stat("Failed", &total(&[Status::Failed]), "instances retained"))
+        }
+        (view::card("Health", &health_panel(ctx, &status, &health)))
+        (view::card("Task hubs", &hub_table(ctx, &names, &hubs, &rates, backup.as_ref())))
+        (view::card("If it failed now", &match &plan {
+            Ok(plan) => exposure::Exposure {
+                plan, hubs: &hubs, nodes: nodes.as_deref().unwrap_or_default(), backup: backup.as_ref(),
+            }.summary(ctx),
+            Err(problem) => view::problem(problem),
+        }))
+    };
+    let state = match (health.map(|it| it.health), &status) {
+        (Ok(HealthState::Ok), Ok(status)) if !status.warnings.is_empty() => Some(HealthState::Warning),
+        (Ok(HealthState::Ok), Err(_)) | (Err(_), _) => None,
+        (Ok(state), _) => Some(state),
+    };
+    Page { badge: view::health(state), ..Page::live("Overview", body) }
+}
+
+/// The overview for a credential that is limited to some hubs.
+async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCount>]) -> Page {
+    let (hubs, backups) = tokio::join!(
+        join_all(names.iter().map(|hub| ctx.api.call(api::show_hub(hub)))),
+        join_all(names.iter().map(|hub| ctx.api.call(api::hub_backup_status(hub))))
+    );
+    let hubs: Vec<Hub> = hubs.into_iter().flatten().collect();
+    let backup = BackupStatus {
+        hubs: backups.into_iter().flatten().flat_map(|it| it.hubs).collect(),
+        ..Default::default()
+    };
+    let body = html! {
+        (view::card("Task hubs", &hub_table(ctx, names, &hubs, rates, Some(&backup))))
+        p.muted { "Cluster health needs a credential for all task hubs." }
+    };
+    Page::live("Overview", body)
+}
+
+async fn finished_last_minute(ctx: &Context<'_>, hub: &str) -> Option<InstanceCount> {
+    let query = api::InstanceQuery {
+        status: Some("completed,failed,terminated".to_owned()),
+        updated_from: Some(rfc3339(ctx.now - 60_000)),
+        ..Default::default()
+    };
+    if ctx.session.serving { ctx.api.call(api::count_instances(hub, &query)).await.ok() } else { None }
+}
+
+pub(super) fn instances(hub: &Hub, statuses: &[Status]) -> Option<u64> {
+    let counts = hub.instances.as_ref()?;
+    Some(statuses.iter().filter_map(|status| counts.get(status)).sum())
+}
+
+fn reachable(nodes: &[api::ClusterNode]) -> Markup {
+    let members = nodes.iter().filter(|node| node.state != ClusterNodeState::Removed);
+    // A single node is not registered.
+    let total = members.clone().count().max(1);
+    html! { (total - members.filter(|node| node.unresponsive_since.is_some()).count()) " of " (total) }
+}
+
+fn health_panel(ctx: &Context<'_>, status: &Result<NodeStatus>, health: &Result<ClusterHealth>) -> Markup {
+    let warnings = status.as_ref().map_or(&[][..], |it| &it.warnings[..]);
+    html! {
+        @match health {
+            Ok(health) if health.health == HealthState::Ok && status.is_ok() && warnings.is_empty() => {
+                (view::notice(Tone::Good, "Every node responds and every partition has a leader", ""))
+            }
+            Ok(health) => { (topology::findings(ctx, health, "")) }
+            Err(problem) => { (view::problem(problem)) }
+        }
+        @for warning in warnings.iter().take(WARNINGS_UNFOLDED) { (view::warning(Tone::Warning, warning)) }
+        @if warnings.len() > WARNINGS_UNFOLDED {
+            details {
+                summary { (plural((warnings.len() - WARNINGS_UNFOLDED) as u64, "more warning")) }
+                @for it in warnings.iter().take(WARNINGS_MAX).skip(WARNINGS_UNFOLDED) { (view::warning(Tone::Warning, it)) }
+                (view::command("outlast status"))
+            }
+        }
+        @match status {
+            Ok(status) => { @for notice in &status.notices { (view::warning(Tone::Neutral, notice)) } }
+            Err(problem) => { (view::problem(problem)) }
+        }
+    }
+}
+
+pub(crate) fn no_hubs(ctx: &Context<'_>) -> Markup {
+    html! {
+        div.empty {
+            strong { "No task hubs to show" }
+            p { "Connect a worker or start an instance, and the hub " code { "default" } " appears here." }
+            (actions::button(ctx, "instance start", ""))
+        }
+    }
+}
+
+fn hub_table(
+    ctx: &Context<'_>,
+    names: &[&String],
+    hubs: &[Hub],
+    rates: &[Option<InstanceCount>],
+    backup: Option<&BackupStatus>,
+) -> Markup {
+    if names.is_empty() {
+        return no_hubs(ctx);
+    }
+    let rows = html! {
+        @for (name, rate) in names.iter().zip(rates) {
+            @let hub = hubs.iter().find(|hub| hub.name == **name);
+            @let link = |page: &str, status: &str| url(page, &[("hub", name), ("status", status)]);
+            @let count = |statuses: &[Status]| view::count(hub.and_then(|hub| instances(hub, statuses)));
+            tr {
+                td {
+                    a href=(link("instances", "")) { strong { (name) } }
+                    @if hub.is_some_and(|hub| !hub.freezes.is_empty()) { " " (view::badge(Tone::Warning, "Frozen")) }
+                }
+                td {
+                    @if let Some(owner) = hub.and_then(|hub| hub.owner.as_ref()) {
+                        a href=(link("sites", "")) { (sites::party(&owner.site, &owner.app)) }
+                        span.muted { " epoch " (owner.epoch) " " }
+                        @if let Some(to) = &owner.moving_to { (view::badge(Tone::Active, &format!("Moving to {to}"))) }
+                        @if owner.unowned_since.is_some() { (view::badge(Tone::Bad, "Down")) }
+                    } @else { (view::unknown()) }
+                }
+                td {
+                    @if let Some(rate) = rate {
+                        @if rate.next.is_some() { "at least " }
+                        (number(rate.count)) span.muted { " finished/min" }
+                    } @else { (view::unknown()) }
+                }
+                td {
+                    a href=(link("instances", "pending,running")) { (count(&[Status::Pending, Status::Running])) }
+                    @if let Some(stuck) = hub.and_then(|hub| hub.stuck).filter(|stuck| *stuck > 0) {
+                        " " a.badge.bad href=(link("instances", "stuck")) { (number(stuck)) " stuck" }
+                    }
+                }
+                td { a href=(link("instances", "failed")) { (count(&[Status::Failed])) } }
+                td { a href=(link("backups", "")) { (backups::rpo(backups::of_hub(backup, name))) } }
+            }
+        }
+    };
+    let next = names.last().filter(|last| ctx.session.hubs.last() != Some(**last));
+    html! {
+        (view::table(&["Hub", "Owner", "Throughput", "Backlog", "Failed", "Backup RPO"], &rows))
+        (view::pager(ctx, "", next.map(|it| it.as_str())))
+    }
+}

@@ -1,0 +1,133 @@
+//! Nodes, replicas and their health, as the cluster pages need them.
+
+use api::{ClusterHealth, ClusterNode, ClusterNodeState, HealthState, Partition, PartitionList, Replica};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+
+use crate::client::Result;
+use crate::context::Context;
+use crate::params::url;
+use crate::view::format::{clip, exact, number};
+use crate::view::{self, Tone};
+
+const FINDINGS_MAX: usize = 8;
+
+pub(super) struct Topology {
+    /// Without removed nodes.
+    pub(super) nodes: Vec<ClusterNode>,
+    pub(super) hubs: Vec<PartitionList>,
+    pub(super) health: Option<ClusterHealth>,
+    /// Says which of the data is cached or missing.
+    pub(super) caveats: Markup,
+}
+
+impl Topology {
+    pub(super) async fn read(ctx: &Context<'_>, hubs: &[String]) -> Result<Self> {
+        let (list, health, hubs) = tokio::join!(
+            ctx.api.call(api::list_nodes()),
+            ctx.api.call(api::show_health(&api::HealthQuery::default())),
+            join_all(hubs.iter().map(|hub| ctx.api.call(api::list_partitions(hub))))
+        );
+        let api::ClusterNodeList { mut nodes, cached_at, .. } = list?;
+        let caveats = html! {
+            @if let Some(at) = cached_at {
+                (view::notice(Tone::Warning, "The catalog is unavailable",
+                    &format!("Placement is as of {}. Reachability is current.", exact(&at))))
+            }
+            @if let Some(problem) = hubs.iter().find_map(|it| it.as_ref().err()) { (view::problem(problem)) }
+        };
+        let hubs: Vec<PartitionList> = hubs.into_iter().flatten().collect();
+        if nodes.is_empty() {
+            // A single node is not registered, and hosts every replica.
+            let replica = hubs.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas).next();
+            let (id, name) = (replica.map_or(1, |it| it.node), "This node".to_owned());
+            nodes.push(ClusterNode { id, name, ..ClusterNode::default() });
+        }
+        nodes.retain(|node| node.state != ClusterNodeState::Removed);
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Self { nodes, hubs, health: health.ok(), caveats })
+    }
+
+    pub(super) fn replicas_on(&self, node: u64) -> Vec<(&str, &Partition, &Replica)> {
+        let partitions =
+            self.hubs.iter().flat_map(|hub| hub.partitions.iter().map(|it| (hub.hub.as_str(), it)));
+        partitions
+            .filter_map(|(hub, it)| Some((hub, it, it.replicas.iter().find(|it| it.node == node)?)))
+            .collect()
+    }
+
+    pub(super) fn health_of(&self, subject: &str) -> Markup {
+        let mut subjects = self.health.iter().flat_map(|it| &it.subjects);
+        view::health(subjects.find(|it| it.subject == subject).map(|it| it.health))
+    }
+
+    pub(super) fn node_badge(&self, node: &ClusterNode) -> Markup {
+        if node.unresponsive_since.is_some() {
+            return view::badge(Tone::Bad, "Unreachable");
+        }
+        html! {
+            (self.health_of(&node_subject(node)))
+            @if node.state == ClusterNodeState::Draining { (view::badge(Tone::Warning, "Draining")) }
+        }
+    }
+}
+
+/// A single node that is not registered reports its health as the cluster's.
+pub(super) fn node_subject(node: &ClusterNode) -> String {
+    if node.address.is_empty() { "cluster".to_owned() } else { format!("node/{}", node.name) }
+}
+
+pub(super) fn partition_url(hub: &str, partition: u32) -> String {
+    url("partition", &[("hub", hub), ("id", &partition.to_string())])
+}
+
+pub(super) fn role(partition: &Partition, replica: &Replica) -> &'static str {
+    match &partition.voters {
+        _ if partition.leader == Some(replica.node) => "leader",
+        _ if replica.witness => "witness",
+        Some(voters) if voters.contains(&replica.replica) => "follower",
+        Some(_) => "learner",
+        None => "replica",
+    }
+}
+
+pub(super) fn lag(entries: Option<u64>) -> Markup {
+    entries.map_or_else(
+        view::unknown,
+        |lag| html! { (number(lag)) @if lag == 1 { " entry" } @else { " entries" } },
+    )
+}
+
+/// The warnings and errors of `subject`, or of all subjects if it is empty.
+pub(super) fn findings(ctx: &Context<'_>, health: &ClusterHealth, subject: &str) -> Markup {
+    let subjects = health.subjects.iter().filter(|it| subject.is_empty() || it.subject == subject);
+    let all = subjects.flat_map(|it| it.findings.iter().map(|finding| (&it.subject, finding)));
+    let mut all: Vec<_> = all.filter(|(_, finding)| finding.health != HealthState::Ok).collect();
+    all.sort_by_key(|(_, finding)| finding.health != HealthState::Error);
+    let rows = html! {
+        @for (subject, finding) in all.iter().take(FINDINGS_MAX) {
+            tr {
+                td { (view::health(Some(finding.health))) }
+                td.nowrap { a href=(subject_url(ctx, subject)) { (subject) } }
+                td { (view::prose(&finding.description)) }
+                td.muted { (clip(&finding.source, 40)) ": " (clip(&finding.property, 40)) }
+            }
+        }
+    };
+    html! {
+        @if !all.is_empty() { (view::table(&["Health", "Subject", "Finding", "Source"], &rows)) }
+        @if all.len() > FINDINGS_MAX {
+            p.muted { (all.len() - FINDINGS_MAX) " more: " code { "outlast health show" } }
+        }
+    }
+}
+
+fn subject_url(ctx: &Context<'_>, subject: &str) -> String {
+    match subject.split('/').collect::<Vec<_>>()[..] {
+        ["node", name] => ctx.url("node", &[("id", name)]),
+        ["hub", hub, partition] => url("partition", &[("hub", hub), ("id", partition)]),
+        ["hub", hub] => url("map", &[("hub", hub), ("highlight", hub)]),
+        ["catalog"] => ctx.url("recovery", &[]),
+        _ => ctx.url("map", &[]),
+    }
+}
