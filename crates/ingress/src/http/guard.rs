@@ -17,7 +17,7 @@ use server::auth::PROBE_HEADER;
 use server::observe::codes;
 
 use super::problem::Problem;
-use super::{App, CALLER, extract, functions, openapi, permits};
+use super::{App, CALLER, extract, functions, openapi, permits, ui};
 use crate::unread::Unread;
 
 const HEADERS: [(HeaderName, &str); 6] = [
@@ -46,6 +46,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
         check(request.headers(), hosts)
     };
     let mut response = match checked {
+        Ok(()) if ui::ROUTES.contains(&route.as_str()) => next.run(request).await,
         Ok(()) if app.authenticator.is_some() => match permits::admit(request).await {
             Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
             Ok((None, request)) => next.run(request).await,

@@ -1,4 +1,4 @@
-//! The HTTP server: `/api/v1`, the Durable Functions API, `/metrics`, `/healthz` and `/readyz`.
+//! The HTTP server: `/api/v1`, the Durable Functions API, `/ui/`, `/metrics`, `/healthz` and `/readyz`.
 //!
 //! A request passes `guard` and `permits`, is parsed in `extract`, and reaches a handler, which returns a
 //! type of the `api` crate or a `Problem`. Handlers translate; `server::admin` makes the decisions. Each
@@ -37,6 +37,7 @@ mod stale_reads;
 mod status;
 #[cfg(test)]
 mod tests;
+mod ui;
 mod upgrade;
 mod waiting;
 
@@ -177,10 +178,9 @@ pub fn router(
         .layer(from_fn(guard::response_budget))
         .layer(from_fn(guard::reject_unused_input))
         .layer(from_fn_with_state(app.clone(), guard::guard))
-        .with_state(app);
+        .with_state(app.clone());
     // Layers run after routing, so rewriting the path needs an outer router.
-    Router::new()
-        .fallback_service(routed)
+    ui::mount(app, routed)
         .layer(axum::middleware::map_request(id_parameter::move_into_path))
         .layer(axum::middleware::map_request(functions::spelling::as_routed))
 }

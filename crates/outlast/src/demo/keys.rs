@@ -41,6 +41,7 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
         Reader::Screen => Some(tokio::spawn(screen.keep_drawing(stop.subscribe()))),
         Reader::Lines | Reader::Nobody => {
             story.tell(&format!("SDKs: {:?}, API: http://{}", scene.doors.grpc, scene.doors.http));
+            story.tell(&format!("explorer: http://{}/ui/", scene.doors.http));
             None
         }
     };

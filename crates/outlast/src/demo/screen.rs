@@ -158,6 +158,7 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
         format!("outlast {} demo · {what} · data in {}", env!("CARGO_PKG_VERSION"), dir.display()),
         String::new(),
         format!("  SDKs   {}, hub \"default\", served by any live node", grpc.join(" and ")),
+        format!("  UI     http://{}/ui/", scene.doors.http),
         format!("  API    http://{}/api/v1/docs", scene.doors.http),
     ];
     if scene.doors.access().is_some() {

@@ -99,10 +99,14 @@ async fn told(interrupt: &mut Signal, terminate: &mut Signal) {
 fn welcome(endpoints: &Endpoints, data: &Path) {
     let shown = |address: &SocketAddr| marked(&address.to_string(), endpoints.guarded.contains(address));
     let joined = |addresses: &[SocketAddr]| addresses.iter().map(shown).collect::<Vec<_>>().join(" and ");
+    let explorer = endpoints.http.first().map(|address| {
+        format!("http{}://{address}/ui/", if endpoints.guarded.contains(address) { "s" } else { "" })
+    });
     let lines = [
         format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()),
         format!("  SDKs  {}", joined(&endpoints.grpc)),
         format!("  API   {}", joined(&endpoints.http)),
+        format!("  UI    {}", explorer.unwrap_or_default()),
         "  stop  Ctrl-C or SIGTERM shuts down gracefully".to_owned(),
     ];
     say(lines.join("\n"));
