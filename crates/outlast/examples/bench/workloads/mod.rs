@@ -7,6 +7,7 @@ mod backup;
 mod cluster;
 mod entity;
 mod event;
+mod explorer;
 mod failover;
 mod fan_out;
 mod groups;
@@ -32,7 +33,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 27] = [
+pub(crate) const NAMES: [&str; 28] = [
     "machine",
     "idle",
     "latency",
@@ -53,6 +54,7 @@ pub(crate) const NAMES: [&str; 27] = [
     "replace_small",
     "replace_node",
     "long",
+    "explorer",
     "waiting",
     "fan_out_wide",
     "lists",
@@ -101,6 +103,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "timers" => timers::run(server).await,
         "hello" => hello::run(server, Protocol::Published).await,
         "hello_batched" => hello::run(server, Protocol::Batched).await,
+        "explorer" => explorer::run(server).await,
         "long" => long::run(server).await,
         "waiting" => waiting::run(server).await,
         "fan_out_wide" => fan_out::wide(server).await,
