@@ -7,6 +7,7 @@
 //! `cargo xtask test blackbox` runs them with what they need: `OUTLAST_BIN` (the binary under test,
 //! else cargo's), `OUTLAST_PYTHON`, `OUTLAST_NODE`, `OUTLAST_NPM` and `OUTLAST_JAVA_CLASSES` (where the SDKs are
 //! installed), `OUTLAST_GO` (the program that uses the Go SDK), and `OUTLAST_EXAMPLES` (where the Rust samples are built).
+//! The explorer's test also needs `OUTLAST_CHROMIUM` and `OUTLAST_BROWSER` (where Playwright is installed).
 
 #![expect(clippy::print_stderr, reason = "what a failed test says about itself")]
 
@@ -18,6 +19,7 @@ mod control;
 mod crash;
 mod demo;
 mod entities;
+mod explorer;
 mod guides;
 mod isolation;
 mod javascript;

@@ -7,6 +7,7 @@ mod alerts;
 mod debian;
 mod go;
 mod java;
+mod javascript;
 mod namespaces;
 mod python;
 mod sdks;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, namespaces, python, sdks};
+use super::{alerts, javascript, namespaces, python, sdks};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -32,6 +32,8 @@ pub(super) enum Run {
 const TIDY: Section = Section { name: "tidy", about: "source rules", run: Run::InTurn(tidy_rules) };
 const FORMAT: Section = Section { name: "format", about: "rustfmt", run: Run::InTurn(format) };
 const PYTHON: Section = Section { name: "python", about: "ruff and mypy", run: Run::InTurn(python::lint) };
+const JAVASCRIPT: Section =
+    Section { name: "javascript", about: "eslint and tsc", run: Run::InTurn(javascript::lint) };
 const CLIPPY: Section =
     Section { name: "clippy", about: "Clippy, with warnings denied", run: Run::InTurn(clippy) };
 
@@ -40,6 +42,7 @@ pub(super) const QUICK: &[Section] = &[
     TIDY,
     FORMAT,
     PYTHON,
+    JAVASCRIPT,
     CLIPPY,
     Section { name: "unit", about: "unit tests without the cluster suites", run: Run::InTurn(quick_unit) },
 ];
@@ -48,6 +51,7 @@ pub(super) const SECTIONS: &[Section] = &[
     TIDY,
     FORMAT,
     PYTHON,
+    JAVASCRIPT,
     CLIPPY,
     Section { name: "unit", about: "unit, integration and documentation tests", run: Run::InTurn(unit) },
     Section {
@@ -151,8 +155,10 @@ fn black_box(tally: &mut Tally) -> Result<()> {
     let examples = examples()?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::", "--skip", "upgrade::"];
-    let run =
-        sdks::black_box(&sdks, &server, (&[], &tests)).env("OUTLAST_STORES", sdks::install_stores(&sdks)?);
+    let run = sdks::black_box(&sdks, &server, (&[], &tests))
+        .env("OUTLAST_STORES", sdks::install_stores(&sdks)?)
+        .env("OUTLAST_BROWSER", sdks::install_browser_tools(&sdks.node)?)
+        .env("OUTLAST_CHROMIUM", sdks::chromium()?);
     tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
 }
 

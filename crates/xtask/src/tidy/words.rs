@@ -23,6 +23,7 @@ const EXEMPT: &[(&str, &str, &str)] = &[
         "names the sample, which has the name that people look for",
     ),
     ("crates/outlast-sdk/Cargo.toml", "saga", "names the sample, which has the name that people look for"),
+    ("crates/xtask/src/test/javascript.rs", "saga", "names the sample"),
     ("crates/outlast/tests/sdk/", "*", "programs for the published SDKs speak those SDKs' words"),
     ("crates/outlast/tests/stores/", "*", "names of third-party packages"),
 ];

@@ -1,0 +1,70 @@
+//! The explorer in Chromium, against three real nodes. The browser's steps are in `tests/browser`.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::program::{Program, given};
+use crate::scratch::Scratch;
+use crate::server::outlast;
+
+fn browse(script: &str, setup: &Value) {
+    let mut command = Command::new(given("OUTLAST_NODE"));
+    command
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script))
+        .arg(setup.to_string());
+    Program::start(&mut command).may_take(Duration::from_secs(1_200)).succeeded();
+}
+
+/// Restarts the first node with a listener that requires a token, and returns its address.
+fn add_tls_listener(cluster: &mut Cluster, certificates: &Path) -> String {
+    let mut issue = outlast();
+    issue.args(["cluster", "certificate", "127.0.0.1", "--data"]).arg(&cluster.nodes[0].data);
+    Program::start(issue.arg("--out").arg(certificates)).succeeded();
+    let (address, mut server) = (crate::cluster::free(), outlast());
+    server.env("OUTLAST_HTTP__LISTEN_TLS", &address);
+    server.env("OUTLAST_TLS__CERTIFICATE", certificates.join("server.pem"));
+    server.env("OUTLAST_TLS__KEY", certificates.join("server.key"));
+    cluster.stop(0);
+    cluster.nodes[0].start_as(server, &[]);
+    cluster.is_at_rest();
+    address
+}
+
+#[test]
+fn operators_use_the_explorer_before_and_after_the_loss_of_quorum() {
+    let mut cluster = Cluster::of_each(&[
+        &[("OUTLAST_LOCATION__SITE", "west"), ("OUTLAST_LOCATION__FAULT_DOMAIN", "/west/1")],
+        &[("OUTLAST_LOCATION__SITE", "east"), ("OUTLAST_LOCATION__FAULT_DOMAIN", "/east/1")],
+        &[("OUTLAST_LOCATION__SITE", "south"), ("OUTLAST_LOCATION__FAULT_DOMAIN", "/south/1")],
+    ]);
+    let scratch = Scratch::new();
+    let address = add_tls_listener(&mut cluster, &scratch.join("tls"));
+    let run = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    run("hub create default --partitions 2");
+    run("hub create fragile --partitions 1 --replicas 1");
+    cluster.has_leaders();
+    run("schedule create yearly --orchestration order --every 365d");
+    let token = |arguments: &str| run(&format!("credential create {arguments}"))["token"].clone();
+    std::fs::create_dir(scratch.join("archive")).expect("the scratch directory is writable");
+    let setup = json!({
+        "address": address,
+        "api": cluster.nodes[0].server().http(),
+        "grpc": [cluster.grpc(0), cluster.grpc(1)],
+        "certificates": scratch.join("tls"),
+        "archive": scratch.join("archive"),
+        "admin": token("admin --role operator --role recovery-admin --role security-admin"),
+        "viewer": token("viewer --role viewer"),
+        "tenant": token("tenant --role viewer --for-hub default"),
+    });
+    browse("operate.mjs", &setup);
+
+    for node in [1, 2] {
+        cluster.kill(node);
+        std::fs::remove_dir_all(&cluster.nodes[node].data).expect("the node has stopped");
+    }
+    browse("survivor.mjs", &setup);
+}
