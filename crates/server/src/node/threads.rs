@@ -60,7 +60,7 @@ impl Node {
         Address::new(self.runners[runner].clone(), slot)
     }
 
-    /// As many as were asked for; else one forevery two cores, since logging, tables and the
+    /// As many as were asked for; else one for every two cores, since logging, tables and the
     /// network have threads of their own.
     pub fn runner_count(&self) -> usize {
         match self.config.runner.threads {

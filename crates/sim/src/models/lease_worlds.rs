@@ -52,7 +52,7 @@ enum Action {
     Restore,
 }
 
-/// The rules, and whether a lease waits forevery partition: it must.
+/// The rules, and whether a lease waits for every partition: it must.
 struct Sites {
     waits_for_all: bool,
 }

@@ -228,7 +228,7 @@ fn question_about(id: &str) -> Option<Query> {
     }
 }
 
-/// 32 hex digits, as ingress mints them; the same forevery repetition of a start.
+/// 32 hex digits, as ingress mints them; the same for every repetition of a start.
 fn execution(instance: &str) -> String {
     let hash = |start: u64| {
         instance
@@ -472,6 +472,7 @@ impl World {
             | Unavailable::Halted(_)
             | Unavailable::NotServing
             | Unavailable::Frozen
+            | Unavailable::Undeliverable { .. }
             | Unavailable::DiskFull => {}
         }
         // It is impatient soon enough.

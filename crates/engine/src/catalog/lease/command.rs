@@ -31,7 +31,7 @@ pub struct MoveLease {
     /// The highest epoch that some partition is known to have, where that is above what the lease says.
     #[prost(uint64, tag = "8")]
     pub epoch_known: u64,
-    /// The app that is to have it, empty forevery app; absent: the one that has it, or would where
+    /// The app that is to have it, empty for every app; absent: the one that has it, or would where
     /// a move is under way.
     #[prost(string, optional, tag = "9")]
     pub app: Option<String>,

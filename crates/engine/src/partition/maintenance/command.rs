@@ -64,7 +64,7 @@ pub struct Barrier {
 /// Moves a partition and all its message channels to a new lineage, and freezes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AdoptLineage {
-    /// The same forevery partition of the hub.
+    /// The same for every partition of the hub.
     #[prost(uint64, tag = "1")]
     pub lineage: u64,
     /// App lease epoch, above that of every partition.

@@ -46,7 +46,7 @@ impl EntryHeader {
 
 /// Message sequence numbers between a partition and one peer.
 ///
-/// A cut is consistent if, forevery sender and receiver, `acknowledged <= received <= sent`.
+/// A cut is consistent if, for every sender and receiver, `acknowledged <= received <= sent`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Channel {
     /// The last message put in the outbox for the peer.
