@@ -47,6 +47,7 @@ fn layout(holders: &[u64]) -> Layout {
         replicas_min: 2,
         placement: PlacementPolicy::default(),
         limits: Default::default(),
+        recovery: None,
         backup: Default::default(),
         origin: None,
     };

@@ -72,6 +72,10 @@ fn is_grave(command: &Command) -> bool {
     if let Command::RecordAuditEvent(note) = command {
         return GRAVE.contains(&&*note.verb);
     }
+    // An automatic recovery needs no approval, so enabling it does.
+    if let Command::SetRecoveryPolicy(command) = command {
+        return command.policy.quorum_loss_wait.is_some();
+    }
     if let Command::BeginRestore(job) = command {
         return job.replaces != 0;
     }

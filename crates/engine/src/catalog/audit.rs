@@ -32,7 +32,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs edition 3.
@@ -241,6 +241,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
         }
         Command::SetLimits(command) => Some(command.audit_text()),
+        Command::SetRecoveryPolicy(it) => Some(("set-recovery-policy".to_owned(), it.hub.clone(), it.policy.to_string())),
         Command::SetReplication(command) => {
             Some(("set-replication".to_owned(), command.name.clone(), command.to_string()))
         }

@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 120, 130"
     )]
     pub command: Option<Command>,
 }
@@ -125,6 +125,9 @@ pub enum Command {
     /// Changes the limits on a hub's work.
     #[prost(message, tag = "130")]
     SetLimits(SetLimits),
+    /// Replaces a hub's recovery policy.
+    #[prost(message, tag = "120")]
+    SetRecoveryPolicy(super::recovery::SetRecoveryPolicy),
     /// Enables, changes or disables backup.
     #[prost(message, tag = "60")]
     SetBackup(SetBackup),
@@ -181,6 +184,9 @@ pub struct CreateHub {
     /// The limits of a restored hub. From edition 5 on.
     #[prost(message, optional, tag = "130")]
     pub limits: Option<HubLimits>,
+    /// The recovery policy of a restored hub. From edition 5 on.
+    #[prost(message, optional, boxed, tag = "120")]
+    pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
 }
 
 /// The nodes that hold a partition's replicas from the start.

@@ -190,6 +190,8 @@ pub struct HubView {
     pub placement: PlacementPolicy,
     /// Limits on its work.
     pub limits: super::HubLimits,
+    /// Its recovery policy, unless that is the default.
+    pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
     /// Where it is backed up.
     pub backup: BackupConfig,
     /// The backup that it was restored from, if any.

@@ -70,6 +70,8 @@ pub struct WireHub {
     placement: PlacementPolicy,
     #[prost(message, optional, tag = "130")]
     limits: Option<super::HubLimits>,
+    #[prost(message, optional, boxed, tag = "120")]
+    recovery: Option<Box<super::recovery::RecoveryPolicy>>,
     #[prost(message, optional, tag = "13")]
     backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
@@ -181,6 +183,7 @@ impl From<&HubView> for WireHub {
             replicas_min: hub.replicas_min,
             placement: hub.placement.clone(),
             limits: hub.limits.if_set(),
+            recovery: hub.recovery.clone(),
             // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             origin: hub.origin.clone(),
@@ -207,6 +210,7 @@ impl WireHub {
             replicas_min: self.replicas_min,
             placement: self.placement,
             limits: self.limits.unwrap_or_default(),
+            recovery: self.recovery,
             backup: self.backup.unwrap_or_default(),
             origin: self.origin,
         })

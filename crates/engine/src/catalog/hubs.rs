@@ -59,6 +59,7 @@ impl State<'_> {
             replicas_min: command.replicas_min,
             placement: command.placement.clone(),
             limits: command.limits.clone(),
+            recovery: command.recovery.clone(),
             placed: self.place_first(hub, &command.placements)?,
             backup: None,
             origin: None,

@@ -177,6 +177,7 @@ impl State<'_> {
             Command::RemoveNode(command) => self.remove_node(command.node),
             Command::PlaceReplicas(command) => self.place(command),
             Command::SetLimits(command) => self.set_limits(command),
+            Command::SetRecoveryPolicy(command) => self.set_recovery_policy(command),
             Command::SetReplication(command) => self.set_replication(command),
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),

@@ -124,6 +124,8 @@ pub(crate) struct HubRow {
     pub(crate) origin: Option<Origin>,
     #[prost(message, optional, tag = "130")]
     pub(crate) limits: Option<super::HubLimits>,
+    #[prost(message, optional, boxed, tag = "120")]
+    pub(crate) recovery: Option<Box<super::recovery::RecoveryPolicy>>,
 }
 
 impl Row for HubRow {}
@@ -141,6 +143,7 @@ impl HubRow {
             survive: self.survive(),
             placement: self.placement.clone().unwrap_or_default(),
             limits: self.limits.clone().unwrap_or_default(),
+            recovery: self.recovery.clone(),
             backup: self.backup.clone().unwrap_or_default(),
             origin: self.origin.clone(),
             replicas_target: self.target(),

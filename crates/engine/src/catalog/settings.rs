@@ -127,6 +127,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
+        Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,
         Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
         Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
         Command::CreateHub(CreateHub { placement: Some(_), .. })

@@ -147,6 +147,7 @@ pub(super) fn definition(view: &HubView, leases: &[Lease]) -> CreateHub {
         policy: lease.map(|lease| lease.policy.clone()),
         placement: Some(view.placement.clone()),
         limits: view.limits.if_set(),
+        recovery: view.recovery.clone(),
         ..CreateHub::default()
     }
 }

@@ -216,6 +216,7 @@ impl Node {
             replicas_min: wanted.min.unwrap_or(0),
             placement: wanted.policy,
             limits: None,
+            recovery: None,
             owner: Some(self.first_owner(&layout.nodes, &placements, &drained)),
             placements,
             policy: (!drained.is_empty()).then(|| LeasePolicy { drained, ..LeasePolicy::default() }),

@@ -51,6 +51,7 @@ pub fn layout() -> Layout {
         replicas_min: 2,
         placement: Default::default(),
         limits: Default::default(),
+        recovery: None,
         backup: Default::default(),
         origin: None,
     };

@@ -231,6 +231,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         replicas_min: 1,
         placement: Default::default(),
         limits: Default::default(),
+        recovery: None,
         backup: Default::default(),
         origin: None,
     }

@@ -70,6 +70,9 @@ pub struct DataLossDecision {
     /// Thaw without waiting for `replicas_min` voters.
     #[prost(bool, tag = "4")]
     pub accept_single_copy: bool,
+    /// Made by a handler or a policy. Such a decision never replaces an earlier one.
+    #[prost(bool, tag = "120")]
+    pub is_automatic: bool,
 }
 
 /// The data that a partition continues from.

@@ -3,6 +3,7 @@
 //! One entry moves all partitions of a job to the new lineage, so a crash leaves either all or none of them there.
 
 mod job;
+mod policy;
 mod steps;
 mod tasks;
 
@@ -10,6 +11,7 @@ pub use job::{
     CursorReport, DataLossDecision, Founded, PartitionRecovery, RecoveryJob, RecoveryStage, Resolution,
     Selection, Trigger,
 };
+pub use policy::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 pub use steps::{AdoptedTable, RecoveryStep, SealReport, Selections, UpdateRecovery};
 pub use tasks::Task;
 

@@ -97,7 +97,13 @@ impl UpdateRecovery {
             },
             RecoveryStep::Thawed(()) => ("finish-recovery", ""),
             RecoveryStep::Abandon(()) => ("abandon-recovery", ""),
-            _ => return None,
+            RecoveryStep::Sealed(_)
+            | RecoveryStep::Selected(_)
+            | RecoveryStep::Fenced(())
+            | RecoveryStep::Cursors(_)
+            | RecoveryStep::Adopted(_)
+            | RecoveryStep::Replicated(())
+            | RecoveryStep::Blocked(_) => return None,
         };
         Some((verb.to_owned(), self.id.to_string(), detail.to_owned()))
     }
@@ -123,6 +129,7 @@ impl RecoveryJob {
             }
             (Stage::Staging, Step::Cursors(report)) => self.on_cursors(report)?,
             (Stage::Adopting, Step::Adopted(table)) => self.on_adopted(*table)?,
+            (_, Step::Decide(decision)) if decision.is_automatic && self.decision.is_some() => return None,
             (Stage::AwaitingDecision | Stage::Replicating, Step::Decide(decision)) => {
                 self.accept_single_copy |= decision.accept_single_copy;
                 self.decision = Some(DataLossDecision { at: at.into(), ..decision.clone() });

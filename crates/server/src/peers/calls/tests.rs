@@ -88,6 +88,7 @@ fn entity_view() -> EntityView {
 fn hub() -> HubView {
     HubView {
         limits: Default::default(),
+        recovery: None,
         backup: BackupConfig { generation: 3, ..Default::default() },
         origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),
