@@ -17,6 +17,7 @@ mod message;
 mod outstanding;
 mod payloads;
 pub mod purges;
+pub mod relations;
 mod request;
 mod rerun;
 pub mod schedules;

@@ -600,3 +600,32 @@ fn a_fan_out_of_ten_thousand_is_linear() {
     answer(&mut machine, Vec::new());
     machine.check();
 }
+
+#[test]
+fn relations_break_only_if_messages_are_lost() {
+    use engine::partition::relations::{Breakage, broken, facts};
+    const OUTBOX: u8 = 0x0b;
+    let scan = |mut machine: Machine| {
+        let (mut all, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
+        while let Some(cursor) = next {
+            let page = machine.ask(|rows| facts(rows, &cursor));
+            all.extend(page.facts);
+            next = page.next;
+        }
+        // A parent may also have been purged or restarted.
+        Vec::from_iter(broken(all).into_iter().filter(|it| it.kind != Breakage::LostParent))
+    };
+    let mut kinds = std::collections::BTreeSet::new();
+    for seed in 0..12 {
+        let mut world = World::new(seed);
+        for _ in 0..50 {
+            (0..5).for_each(|_| world.step());
+            assert_eq!(scan(world.kept.clone()), [], "seed {seed}");
+            let mut damaged = world.kept.clone();
+            damaged.store.retain(|key, _| key[0] != OUTBOX);
+            kinds.extend(scan(damaged).into_iter().map(|it| it.kind));
+        }
+    }
+    let expected = [Breakage::LostChild, Breakage::LostLockRequest, Breakage::OrphanedLock, Breakage::LostCall];
+    assert_eq!(kinds, expected.into());
+}

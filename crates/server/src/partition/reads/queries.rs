@@ -198,6 +198,8 @@ pub enum Query {
     Backups,
     /// The catalog's recoveries. From edition 5 on.
     Recoveries,
+    /// A page of a partition's parent, child, lock and call relations, at a cursor. From edition 5 on.
+    Relations(bytes::Bytes),
     /// A partition's message cursors. From edition 5 on.
     Cursors,
     /// A page of a partition's parked messages after this one. From edition 5 on.
@@ -304,6 +306,8 @@ pub enum QueryResult {
     Backups(Box<catalog::backup::Backups>),
     /// To [`Query::Recoveries`].
     Recoveries(Vec<catalog::recovery::RecoveryJob>),
+    /// To [`Query::Relations`].
+    Relations(engine::partition::relations::FactsPage),
     /// To [`Query::Cursors`].
     Cursors(Vec<Cursors>),
     /// To [`Query::Parked`].

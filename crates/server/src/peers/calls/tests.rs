@@ -2,6 +2,7 @@
 //!
 //! Not here: frames, and what is done about a call.
 
+use engine::partition::relations::FactsPage;
 use std::collections::BTreeMap;
 
 use engine::catalog::backup::{BackupConfig, Backups, Origin};
@@ -246,6 +247,7 @@ fn questions() -> Vec<Query> {
         Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
         Query::Recoveries,
+        Query::Relations(vec![8, 1].into()),
         Query::Cursors,
         Query::Parked(ParkedId { to: 1, sequence: 2 }),
         Query::Reports,
@@ -381,6 +383,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
+        QueryResult::Relations(FactsPage { facts: vec![Default::default()], next: Some(vec![2].into()) }),
         QueryResult::Cursors(vec![Cursors { sent: 2, ..Default::default() }]),
         QueryResult::Parked(vec![ParkedMessage { target: "a".to_owned(), ..Default::default() }]),
         QueryResult::Backups(Box::new(Backups { cluster: "c".to_owned(), ..Default::default() })),
@@ -460,6 +463,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Backups => 30,
         Query::Purges { .. } => 31,
         Query::Recoveries => 32,
+        Query::Relations(_) => 36,
         Query::Cursors => 33,
         Query::Parked(_) => 34,
         Query::Search { .. } => 35,
@@ -501,6 +505,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Backups(_) => 28,
         QueryResult::Purges(_) => 29,
         QueryResult::Recoveries(_) => 30,
+        QueryResult::Relations(_) => 34,
         QueryResult::Cursors(_) => 31,
         QueryResult::Parked(_) => 32,
         QueryResult::Search(_) => 33,
@@ -515,7 +520,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 36);
+    assert_no_gap(questions().iter().map(variant_of_question), 37);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -523,7 +528,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 34);
+    assert_no_gap(answers().iter().map(variant_of_answer), 35);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));
