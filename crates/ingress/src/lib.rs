@@ -34,8 +34,7 @@ pub fn runtime(builder: &mut Builder) -> std::io::Result<Runtime> {
 /// anything else is another request.
 fn request_id(about: &str, key: &str) -> RequestId {
     let whole = format!("{about}\n{key}");
-    // The prefix keeps callers' keys apart from the ids that gateways give to calls.
-    RequestId { source: format!("key:{}", blake3::hash(whole.as_bytes()).to_hex()), counter: 0 }
+    RequestId::of_key(key, &blake3::hash(whole.as_bytes()).to_hex())
 }
 
 /// The start of another instance with what this one was begun with; its ids are the caller's to give.

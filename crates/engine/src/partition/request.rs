@@ -2,6 +2,7 @@
 //!
 //! The server allocates them, and `state::requests` stores the replies.
 
+use crate::catalog::recovery::RecoveryJob;
 use crate::event::EventKind;
 use crate::id::{fmix64, fnv1a64};
 use crate::partition::command::Command;
@@ -21,6 +22,20 @@ impl RequestId {
     /// Of a start that is sent again. The first time it needs none: its execution tells it from others.
     pub fn of_start(execution: &str) -> Self {
         Self { source: execution.to_owned(), counter: 1 }
+    }
+
+    /// The id of a request with an idempotency `key`. The prefix keeps it apart from the ids that gateways give.
+    ///
+    /// A key of the form `recovery-ID:...` marks a repair, which passes the freeze of that recovery.
+    pub fn of_key(key: &str, hash: &str) -> Self {
+        let recovery = key.split_once(':').and_then(|(reason, _)| RecoveryJob::frozen_by(reason));
+        let suffix = recovery.map(|id| format!(" recovery-{id}")).unwrap_or_default();
+        Self { source: format!("key:{hash}{suffix}"), counter: 0 }
+    }
+
+    /// The freeze reason that this request may pass.
+    pub fn passes_freeze(&self) -> Option<&str> {
+        self.source.strip_prefix("key:")?.split_once(' ').map(|(_, reason)| reason)
     }
 
     pub(crate) fn is_of_gateway(&self) -> bool {

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use archive::objects::LogEntry;
 use bytes::Bytes;
+use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
 use engine::partition::command::{Command, Moment};
 use engine::partition::maintenance::{self, EntryHeader, Maintenance, Operation};
@@ -181,6 +182,7 @@ impl Partition {
         let Request::Partition(Command::Maintain(command)) = request else {
             let is_refused = self.is_frozen()
                 && request.raises().is_none()
+                && !self.is_repair(request)
                 && !mutants::active("frozen-leader-accepts-commands");
             if is_refused {
                 refuse(tickets, &Unavailable::Frozen, outputs);
@@ -195,6 +197,21 @@ impl Partition {
             leader.is_frozen = true;
         }
         Ok(true)
+    }
+
+    pub(super) fn is_frozen_by_recovery(&self) -> bool {
+        self.retained.state.iter().flat_map(|it| &it.freezes).any(|reason| RecoveryJob::frozen_by(reason).is_some())
+    }
+
+    /// Whether a client writes under the id of the recovery that alone freezes this partition.
+    fn is_repair(&self, request: &mut Request) -> bool {
+        let (Some(state), Request::Partition(command)) = (&self.retained.state, request) else { return false };
+        let [reason] = &state.freezes[..] else { return false };
+        match command {
+            // The large values of a repair come first and carry no id. Unreferenced ones expire.
+            Command::StorePayload(_) => self.is_frozen_by_recovery(),
+            _ => command.request_mut().and_then(|id| id.as_ref()?.passes_freeze()) == Some(reason),
+        }
     }
 
     pub(super) fn is_thawed(&self) -> bool {
