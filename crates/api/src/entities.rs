@@ -18,8 +18,19 @@ operations! {
         POST "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", query: SignalQuery, payload: RawValue;
     /// Resumes a stuck entity.
     fn resume_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/resume";
+    /// Releases the lock that an instance holds on an entity.
+    fn unlock_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/unlock", query: UnlockQuery;
     /// Deletes an entity's state.
     fn delete_entity(hub: &str, id: &str) -> Purged = DELETE "/api/v1/hubs/{hub}/entities/{id}";
+}
+
+/// Query parameters of an unlock.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct UnlockQuery {
+    /// The instance that holds the lock. If another one holds it, nothing changes.
+    pub holder: String,
 }
 
 /// A page of entities.

@@ -241,7 +241,9 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
         }
         Command::SetLimits(command) => Some(command.audit_text()),
-        Command::SetRecoveryPolicy(it) => Some(("set-recovery-policy".to_owned(), it.hub.clone(), it.policy.to_string())),
+        Command::SetRecoveryPolicy(it) => {
+            Some(("set-recovery-policy".to_owned(), it.hub.clone(), it.policy.to_string()))
+        }
         Command::SetReplication(command) => {
             Some(("set-replication".to_owned(), command.name.clone(), command.to_string()))
         }

@@ -615,7 +615,7 @@ fn relations_break_only_if_messages_are_lost() {
         // A parent may also have been purged or restarted.
         Vec::from_iter(broken(all).into_iter().filter(|it| it.kind != Breakage::LostParent))
     };
-    let mut kinds = std::collections::BTreeSet::new();
+    let mut kinds = BTreeSet::new();
     for seed in 0..12 {
         let mut world = World::new(seed);
         for _ in 0..50 {
@@ -626,6 +626,7 @@ fn relations_break_only_if_messages_are_lost() {
             kinds.extend(scan(damaged).into_iter().map(|it| it.kind));
         }
     }
-    let expected = [Breakage::LostChild, Breakage::LostLockRequest, Breakage::OrphanedLock, Breakage::LostCall];
+    let expected =
+        [Breakage::LostChild, Breakage::LostLockRequest, Breakage::OrphanedLock, Breakage::LostCall];
     assert_eq!(kinds, expected.into());
 }

@@ -39,6 +39,16 @@ pub(crate) enum Entity {
         #[arg(required = true)]
         ids: Vec<String>,
     },
+    /// Release a lock that data loss has orphaned
+    Unlock {
+        /// Entity id: @name@key
+        id: String,
+        /// The instance that holds the lock. If another one holds it, nothing changes
+        #[arg(long, value_name = "INSTANCE")]
+        holder: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Delete the state of entities. Pending operations then run without state
     Delete {
         /// Entity ids, or - to read them from standard input
@@ -165,6 +175,12 @@ impl Entity {
             Self::Resume { ids } => {
                 let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
                 batch::each(&batch::ids(ids)?, resume, "entities", CHANGED, global).await
+            }
+            Self::Unlock { id, holder, consent } => {
+                consent.check(&format!("unlock {id:?} without notifying {holder:?}"))?;
+                let query = api::UnlockQuery { holder };
+                let unlock = async |id: &str| api::unlock_entity(hub, id, &query).or_queue(false);
+                batch::each(&[id], unlock, "entities", CHANGED, global).await
             }
             Self::Delete { ids, consent } => {
                 let ids = batch::ids(ids)?;

@@ -136,7 +136,9 @@ impl Partition {
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
             Query::Recoveries => QueryResult::Recoveries(self.see(catalog::recovery::recoveries)?),
             Query::Cursors => QueryResult::Cursors(self.see(cursors)?),
-            Query::Relations(cursor) => QueryResult::Relations(self.see(|rows| relations::facts(rows, cursor))?),
+            Query::Relations(cursor) => {
+                QueryResult::Relations(self.see(|rows| relations::facts(rows, cursor))?)
+            }
             Query::Parked(after) => QueryResult::Parked(self.see(|rows| parked_messages(rows, *after))?),
             Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
             Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),

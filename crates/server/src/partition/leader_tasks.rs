@@ -136,7 +136,9 @@ impl Partition {
     /// Hands the outbox's next released messages for one partition over, from the last one sent.
     fn send(&mut self, to: PartitionId, outputs: &mut Outputs) -> Result<(), Halt> {
         // The messages of a repair wait for the thaw.
-        let Some(leader) = self.leader.as_ref().filter(|_| !self.is_frozen_by_recovery()) else { return Ok(()) };
+        let Some(leader) = self.leader.as_ref().filter(|_| !self.is_frozen_by_recovery()) else {
+            return Ok(());
+        };
         let (after, released) = leader.sent.get(&to).map_or((0, 0), |sent| (sent.upto, sent.released));
         let limit = self.tuning.messages_max;
         if after >= released {

@@ -200,12 +200,18 @@ impl Partition {
     }
 
     pub(super) fn is_frozen_by_recovery(&self) -> bool {
-        self.retained.state.iter().flat_map(|it| &it.freezes).any(|reason| RecoveryJob::frozen_by(reason).is_some())
+        self.retained
+            .state
+            .iter()
+            .flat_map(|it| &it.freezes)
+            .any(|reason| RecoveryJob::frozen_by(reason).is_some())
     }
 
     /// Whether a client writes under the id of the recovery that alone freezes this partition.
     fn is_repair(&self, request: &mut Request) -> bool {
-        let (Some(state), Request::Partition(command)) = (&self.retained.state, request) else { return false };
+        let (Some(state), Request::Partition(command)) = (&self.retained.state, request) else {
+            return false;
+        };
         let [reason] = &state.freezes[..] else { return false };
         match command {
             // The large values of a repair come first and carry no id. Unreferenced ones expire.

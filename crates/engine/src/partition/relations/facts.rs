@@ -16,8 +16,15 @@ use crate::partition::state::queue::Look;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// The outbox is last: a side that leaves another table during a scan is then still found there.
-const TABLES: [u8; 7] =
-    [keys::CHILD, keys::EARLIER_CHILD, keys::INSTANCE, keys::SCHEDULED, keys::LOCK_REQUEST, keys::ENTITY, keys::OUTBOX];
+const TABLES: [u8; 7] = [
+    keys::CHILD,
+    keys::EARLIER_CHILD,
+    keys::INSTANCE,
+    keys::SCHEDULED,
+    keys::LOCK_REQUEST,
+    keys::ENTITY,
+    keys::OUTBOX,
+];
 const PAGE_ROWS: usize = 512;
 
 /// The part that a row plays in a relation.
@@ -95,7 +102,8 @@ pub struct FactsPage {
 /// Reads the page at `cursor`. The first page has an empty cursor.
 pub fn facts(rows: &WorkingSet, cursor: &Bytes) -> Result<FactsPage, Needs> {
     let tx = Transaction::new(rows);
-    let mut tables = TABLES.into_iter().skip_while(|table| cursor.first().is_some_and(|first| first != table));
+    let mut tables =
+        TABLES.into_iter().skip_while(|table| cursor.first().is_some_and(|first| first != table));
     let Some(table) = tables.next() else { return Ok(FactsPage::default()) };
     let all = Range::all(KeyBuilder::room(table), PAGE_ROWS);
     let from = if cursor.is_empty() { all.from.clone() } else { Key::from_bytes(cursor.clone()) };
@@ -120,10 +128,15 @@ fn read_row(tx: &Transaction, key: &Key, bytes: &Bytes, facts: &mut Vec<Fact>) -
             facts.extend(row.map(|row| Fact::of_child(Side::StartedChild, &row.parent, &row.child)));
         }
         keys::INSTANCE => {
-            read_instance(&Instance::from_row(InstanceId::trusted(&id()), decode::<InstanceRow>(bytes).into()), facts);
+            read_instance(
+                &Instance::from_row(InstanceId::trusted(&id()), decode::<InstanceRow>(bytes).into()),
+                facts,
+            );
         }
         keys::SCHEDULED => facts.extend(Fact::of_call(&decode::<ScheduledRow>(bytes).operation.event)),
-        keys::LOCK_REQUEST => facts.push(Fact::of_lock(Side::PendingLock, &decode::<LockRequestRow>(bytes).section, "")),
+        keys::LOCK_REQUEST => {
+            facts.push(Fact::of_lock(Side::PendingLock, &decode::<LockRequestRow>(bytes).section, ""))
+        }
         keys::ENTITY => read_entity(tx, &Entity { id: EntityId::trusted(&id()), row: decode(bytes) }, facts)?,
         _ => decode::<Message>(bytes).body.into_iter().for_each(|body| read_message(&body, facts)),
     }
@@ -154,8 +167,12 @@ fn read_instance(instance: &Instance, facts: &mut Vec<Fact>) {
 }
 
 fn read_entity(tx: &Transaction, entity: &Entity, facts: &mut Vec<Fact>) -> Loaded<()> {
-    facts.extend(entity.row.lock.as_ref().map(|lock| Fact::of_lock(Side::Locked, &lock.section, entity.id.as_str())));
-    for (queue, head) in [(entity.ahead_queue(), entity.row.ahead), (entity.waiting_queue(), entity.row.waiting)] {
+    facts.extend(
+        entity.row.lock.as_ref().map(|lock| Fact::of_lock(Side::Locked, &lock.section, entity.id.as_str())),
+    );
+    for (queue, head) in
+        [(entity.ahead_queue(), entity.row.ahead), (entity.waiting_queue(), entity.row.waiting)]
+    {
         queue.look(tx, head, |item| {
             if let MailKind::Operation(event) = MailKind::read(item) {
                 facts.extend(Fact::of_call(&read_operation(event)));
@@ -173,13 +190,19 @@ fn read_message(body: &MessageBody, facts: &mut Vec<Fact>) {
         MessageBody::ChildEnded(it) => facts.push(Fact::of_child(Side::ChildMessage, &it.parent, "")),
         MessageBody::LockEntities(it) => facts.push(Fact::of_lock(Side::PendingLock, &it.section, "")),
         MessageBody::LocksGranted(it) => facts.push(Fact::of_lock(Side::PendingLock, &it.section, "")),
-        MessageBody::UnlockEntity(it) => facts.push(Fact::of_lock(Side::PendingUnlock, &it.section, &it.entity)),
+        MessageBody::UnlockEntity(it) => {
+            facts.push(Fact::of_lock(Side::PendingUnlock, &it.section, &it.entity))
+        }
         MessageBody::CancelLocks(it) => {
             let remaining = it.request.entities.iter().skip(it.request.position as usize);
-            facts.extend(remaining.map(|entity| Fact::of_lock(Side::PendingUnlock, &it.request.section, entity)));
+            facts.extend(
+                remaining.map(|entity| Fact::of_lock(Side::PendingUnlock, &it.request.section, entity)),
+            );
         }
         MessageBody::EntityOperation(it) => facts.extend(Fact::of_call(&it.event)),
-        MessageBody::EntityReplied(it) => facts.push(Fact::new(Side::PendingCall, (&it.instance, &it.execution), "", "")),
+        MessageBody::EntityReplied(it) => {
+            facts.push(Fact::new(Side::PendingCall, (&it.instance, &it.execution), "", ""))
+        }
         MessageBody::SendEvent(_)
         | MessageBody::TerminateInstance(_)
         | MessageBody::PurgeInstance(_)

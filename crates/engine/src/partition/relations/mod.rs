@@ -7,8 +7,8 @@ mod facts;
 
 use std::collections::BTreeSet;
 
-pub use facts::{Fact, FactsPage, facts};
 use facts::Side;
+pub use facts::{Fact, FactsPage, facts};
 
 /// What is missing from a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,17 +55,26 @@ pub fn broken(mut facts: Vec<Fact>) -> BTreeSet<Broken> {
         let (kind, is_broken) = match fact.side() {
             Side::StartedChild => (
                 Breakage::LostChild,
-                count(fact, Side::AwaitsChildren, "", None) > 0 && lacks(&[Side::RunningChild, Side::ChildMessage]),
+                count(fact, Side::AwaitsChildren, "", None) > 0
+                    && lacks(&[Side::RunningChild, Side::ChildMessage]),
             ),
             Side::RunningChild => (Breakage::LostParent, lacks(&[Side::StartedChild])),
             Side::HoldsLock => (Breakage::LostLock, lacks_entity(Side::Locked)),
             Side::AwaitsLocks => (Breakage::LostLockRequest, lacks(&[Side::PendingLock])),
             Side::Locked => (
                 Breakage::OrphanedLock,
-                lacks_entity(Side::HoldsLock) && lacks_entity(Side::PendingUnlock) && lacks(&[Side::AwaitsLocks]),
+                lacks_entity(Side::HoldsLock)
+                    && lacks_entity(Side::PendingUnlock)
+                    && lacks(&[Side::AwaitsLocks]),
             ),
-            Side::AwaitsCalls => (Breakage::LostCall, count(fact, Side::PendingCall, "", None) < fact.calls as usize),
-            Side::AwaitsChildren | Side::ChildMessage | Side::PendingLock | Side::PendingUnlock | Side::PendingCall => {
+            Side::AwaitsCalls => {
+                (Breakage::LostCall, count(fact, Side::PendingCall, "", None) < fact.calls as usize)
+            }
+            Side::AwaitsChildren
+            | Side::ChildMessage
+            | Side::PendingLock
+            | Side::PendingUnlock
+            | Side::PendingCall => {
                 return None;
             }
         };
@@ -80,7 +89,10 @@ mod tests {
     use super::*;
 
     fn kinds(sides: &[(Side, &str, &str)]) -> Vec<Breakage> {
-        let fact = |(side, step, other): &(Side, &str, &str)| Fact { calls: 2, ..Fact::new(*side, ("i", "e"), step, other) };
+        let fact = |(side, step, other): &(Side, &str, &str)| Fact {
+            calls: 2,
+            ..Fact::new(*side, ("i", "e"), step, other)
+        };
         broken(sides.iter().map(fact).collect()).into_iter().map(|it| it.kind).collect()
     }
 
@@ -91,7 +103,10 @@ mod tests {
         assert_eq!(kinds(&[started]), []);
         assert_eq!(kinds(&[waits, started, (ChildMessage, "1", "")]), []);
         assert_eq!(kinds(&[waits, started, (RunningChild, "1", "c")]), []);
-        assert_eq!(kinds(&[waits, started, (RunningChild, "2", "c")]), [Breakage::LostChild, Breakage::LostParent]);
+        assert_eq!(
+            kinds(&[waits, started, (RunningChild, "2", "c")]),
+            [Breakage::LostChild, Breakage::LostParent]
+        );
     }
 
     #[test]

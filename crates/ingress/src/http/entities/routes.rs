@@ -2,12 +2,12 @@
 //!
 //! A signal is acknowledged once it is durable in the mailbox. Its result is not returned.
 
-use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, WriteQueued};
+use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, UnlockQuery, WriteQueued};
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
 use engine::id::EntityId;
-use engine::partition::command::{Command, DeleteEntity, RequestId, ResumeEntity, SignalEntity};
+use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, ResumeEntity, SignalEntity};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use engine::time::Timestamp;
@@ -15,6 +15,7 @@ use http::request::Parts;
 use server::admin::convert::parse_time;
 use server::auth::{Action, Resource};
 use server::lists::States;
+use server::node::access::deed;
 use server::observe::codes;
 
 use super::{EntityFilter, not_found};
@@ -71,6 +72,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
         show => Need::Hub(Action::Read),
         signal => Need::Hub(Action::Write),
         resume => Need::Hub(Action::Write),
+        unlock => Need::Hub(Action::Purge),
         delete => Need::Hub(Action::Purge),
     }
 }
@@ -173,6 +175,33 @@ async fn resume(
     let entity = path.id.as_str().to_owned();
     let command = Command::ResumeEntity(ResumeEntity { entity, request: repeat.request });
     done(&app, path, command).await
+}
+
+/// Releases the lock that an instance holds on an entity.
+///
+/// This repairs a lock that data loss has orphaned. The holder is not notified.
+#[utoipa::path(
+    post, path = "/api/v1/hubs/{hub}/entities/{id}/unlock",
+    tag = "entities", operation_id = "unlockEntity",
+    params(("hub" = String, Path), ("id" = String, Path), UnlockQuery, Idempotency),
+    responses((status = 200, body = Done))
+)]
+async fn unlock(
+    State(app): State<App>,
+    path: EntityPath,
+    Params(query): Params<UnlockQuery>,
+    repeat: IdempotencyKey,
+) -> Result<JsonBody<Done>, Problem> {
+    app.allow(Action::Purge, Resource::Instance(&path.hub, path.id.as_instance()))?;
+    let (node, entity) = (app.node()?, path.id.as_str().to_owned());
+    let (_, hub) = node.current_hub(&path.hub).await?;
+    let found = hub.entity(&path.id, false).await?.ok_or_else(|| not_found(&path.id))?;
+    let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
+        return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false }));
+    };
+    node.note_deed(app.caller()?.name(), deed("unlock-entity", &path.hub, &entity)).await?;
+    let release = ReleaseLock { entity, request: repeat.request, section: lock.section };
+    done(&app, path, Command::ReleaseLock(release)).await
 }
 
 /// Deletes an entity's state.

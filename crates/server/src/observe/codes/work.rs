@@ -71,7 +71,7 @@ super::codes! { WORK_CODES
     Warning ORPHANED_LOCK "OL-3014" "entity lock is orphaned" {
         "An entity is locked by an execution that has finished. This is normal for a moment, and persists only after data was lost or restored."
         "Operations and orchestrations that need the entity wait, and none are lost. Other entities are not affected."
-        "Check again with `outlast entity list --locked`. If the lock persists, call `CleanEntityStorage` with `releaseOrphanedLocks` from a client."
+        "Check again with `outlast entity list --locked`. If the lock persists, run `outlast entity unlock ID --holder INSTANCE`."
     }
     Warning DEADLOCK "OL-3015" "orchestrations are deadlocked on entity locks" {
         "A lock holder is waiting, directly or indirectly, on a cycle of orchestrations. Locks are acquired in a fixed order, so this happens only after data was lost or restored."
