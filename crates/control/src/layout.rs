@@ -251,6 +251,7 @@ pub(crate) mod tests {
             first: vec![1],
             replicas: Vec::new(),
             version: 0,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         };
@@ -278,6 +279,7 @@ pub(crate) mod tests {
             first: vec![1],
             replicas: vec![catalog::ReplicaView { replica: 1, node: NodeId(1) }],
             version: 0,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         };

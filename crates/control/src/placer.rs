@@ -215,6 +215,7 @@ mod tests {
             first: vec![1],
             replicas,
             version: 1,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         };

@@ -181,6 +181,7 @@ mod tests {
             first: vec![1],
             replicas: replicas.iter().map(|it| ReplicaView { replica: *it, node: NodeId(*it) }).collect(),
             version: 1,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         }

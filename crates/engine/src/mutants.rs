@@ -102,6 +102,12 @@ pub const NODE_LEASE_FROM_THE_ANSWER: &str = "node-lease-from-the-answer";
 pub const NODE_LEASE_BEFORE_ITS_NEWS: &str = "node-lease-before-its-news";
 /// A restarted seed node assumes that it has no outstanding grants.
 pub const SEED_FORGETS_WHAT_IT_GRANTED: &str = "seed-forgets-what-it-granted";
+/// A fence counts as proven once the current seed nodes confirm it.
+pub const PAST_SEED_SETS_IGNORED: &str = "past-seed-sets-ignored";
+/// A node learns of fences only from grants.
+pub const CATALOG_FENCES_IGNORED: &str = "catalog-fences-ignored";
+/// A node reports a new seed set while it holds a lease from the previous one.
+pub const SEED_SET_REPORTED_EARLY: &str = "seed-set-reported-early";
 
 /// Every seeded bug of this crate.
 pub const ALL: &[&str] = &[
@@ -153,6 +159,9 @@ pub const ALL: &[&str] = &[
     NODE_LEASE_FROM_THE_ANSWER,
     NODE_LEASE_BEFORE_ITS_NEWS,
     SEED_FORGETS_WHAT_IT_GRANTED,
+    PAST_SEED_SETS_IGNORED,
+    CATALOG_FENCES_IGNORED,
+    SEED_SET_REPORTED_EARLY,
 ];
 
 #[cfg(feature = "mutants")]

@@ -161,6 +161,9 @@ const ELSEWHERE: &[&str] = &[
     "queued-write-forgets-its-first-attempt",
     "table-named-before-its-sync",
     "moved-log-acknowledged",
+    "past-seed-sets-ignored",
+    "catalog-fences-ignored",
+    "seed-set-reported-early",
 ];
 
 /// Switches one seeded bug on for this thread, and every other off.

@@ -31,6 +31,7 @@ fn layout(holders: &[u64]) -> Layout {
         first: vec![1],
         replicas: nodes.iter().map(|id| ReplicaView { replica: *id, node: NodeId(*id) }).collect(),
         version: 1,
+        fencing: None,
         left: Vec::new(),
         founded: None,
     };

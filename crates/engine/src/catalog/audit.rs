@@ -296,6 +296,8 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::Audited(_)
         | Command::ReportHealth(_)
         | Command::WithdrawReport(_)
+        | Command::RaiseFences(_)
+        | Command::NoteSeedSet(_)
         | Command::RaiseEdition(_)
         | Command::ApplyPlan(_)
         | Command::RecordUnknownWrites(_) => None,

@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 120, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 130"
     )]
     pub command: Option<Command>,
 }
@@ -128,6 +128,12 @@ pub enum Command {
     /// Replaces a hub's recovery policy.
     #[prost(message, tag = "120")]
     SetRecoveryPolicy(super::recovery::SetRecoveryPolicy),
+    /// Ends lineages.
+    #[prost(message, tag = "115")]
+    RaiseFences(super::RaiseFences),
+    /// Records the seed set that a node has stored.
+    #[prost(message, tag = "116")]
+    NoteSeedSet(super::NoteSeedSet),
     /// Enables, changes or disables backup.
     #[prost(message, tag = "60")]
     SetBackup(SetBackup),

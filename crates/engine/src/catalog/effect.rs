@@ -9,11 +9,11 @@ use super::backup::{BackupConfig, Origin};
 use super::recovery::Founded;
 use crate::catalog::{Lease, Mode, NodeState, PlacementPolicy, Survive, TOMBSTONE_SECONDS, WITNESSES_FROM};
 use crate::id::{HubId, Lineage, NodeId, PartitionId};
+use crate::serving::fencing::Fencing;
 use crate::time::Timestamp;
 
 /// What must happen outside because of an entry, once it is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "there are two for a command, and nobody keeps them")]
 pub enum Effect {
     /// Its partitions run from now on.
     Open(HubView),
@@ -30,7 +30,6 @@ pub type Effects = Vec<Effect>;
 
 /// The reply to an entry's proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "the catalog answers seldom, and keeps replies as bytes")]
 pub enum Reply {
     /// Done, and this entry did it; the hub as it is now.
     Done(HubView),
@@ -266,6 +265,8 @@ pub struct PlacementView {
     pub version: u64,
     /// The last nodes that it was to leave: some may have a member yet.
     pub left: Vec<NodeId>,
+    /// Fences and past seed sets. Only the catalog's placement has them.
+    pub fencing: Option<Box<Fencing>>,
     /// Set once a recovery has given the group a lineage of its own.
     pub founded: Option<Founded>,
 }

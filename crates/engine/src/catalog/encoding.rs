@@ -14,6 +14,7 @@ use crate::catalog::{
 };
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::partition::command::Moment;
+use crate::serving::fencing::Fencing;
 
 /// The encoded reply to an entry's proposer.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -23,7 +24,6 @@ pub struct WireReply {
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-#[expect(clippy::large_enum_variant, reason = "the catalog answers seldom")]
 enum Kind {
     #[prost(message, tag = "1")]
     Done(WireHub),
@@ -124,6 +124,8 @@ pub struct WirePlacement {
     left: Vec<u64>,
     #[prost(message, optional, tag = "100")]
     founded: Option<Founded>,
+    #[prost(message, optional, boxed, tag = "115")]
+    fencing: Option<Box<Fencing>>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -263,6 +265,7 @@ impl From<&PlacementView> for WirePlacement {
             hub: view.hub.0,
             partition: view.partition.0,
             first: view.first.clone(),
+            fencing: view.fencing.clone(),
             replicas: view.replicas.iter().map(replica).collect(),
             version: view.version,
             left: view.left.iter().map(|node| node.0).collect(),
@@ -278,6 +281,7 @@ impl From<WirePlacement> for PlacementView {
             hub: HubId(wire.hub),
             partition: PartitionId(wire.partition),
             first: wire.first,
+            fencing: wire.fencing,
             replicas: wire.replicas.into_iter().map(replica).collect(),
             version: wire.version,
             left: wire.left.into_iter().map(NodeId).collect(),

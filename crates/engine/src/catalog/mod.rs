@@ -12,6 +12,7 @@ mod constraints;
 mod credentials;
 mod effect;
 pub mod encoding;
+mod fences;
 pub mod health;
 mod hub_limits;
 mod hubs;
@@ -45,6 +46,7 @@ pub use credentials::{
 };
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use hub_limits::{ActivityLimit, HubLimits, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits};
+pub use fences::{FENCES_SINCE, NoteSeedSet, RaiseFences};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
     LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,
@@ -178,6 +180,8 @@ impl State<'_> {
             Command::PlaceReplicas(command) => self.place(command),
             Command::SetLimits(command) => self.set_limits(command),
             Command::SetRecoveryPolicy(command) => self.set_recovery_policy(command),
+            Command::RaiseFences(command) => self.raise_fences(command),
+            Command::NoteSeedSet(command) => self.note_seed_set(*command),
             Command::SetReplication(command) => self.set_replication(command),
             Command::SetPlacementPolicy(command) => self.set_placement_policy(command),
             Command::SetNodeCapacity(command) => self.set_node_capacity(*command),

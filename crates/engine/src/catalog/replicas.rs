@@ -16,6 +16,7 @@ use crate::catalog::{
 use crate::id::{HubId, PartitionId};
 use crate::mutants;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
+use crate::serving::fencing::Fencing;
 
 /// Nodes that are kept in mind of those which a partition left.
 const LEFT_MAX: usize = 2;
@@ -72,7 +73,7 @@ impl State<'_> {
                 hub,
                 partition,
                 &[],
-                &PlacementRow { first, replicas, version: 1, left: Vec::new(), founded: None },
+                &PlacementRow { first, replicas, version: 1, fencing: None, left: Vec::new(), founded: None },
             )?;
         }
         Ok(u32::try_from(placements.len()).unwrap_or(u32::MAX))
@@ -97,6 +98,7 @@ impl State<'_> {
         if hub != CATALOG && self.has_too_many_witnesses(&command.nodes)? {
             return Ok(Reply::Refused(Refusal::PlacementInvalid));
         }
+        row.keep_seed_set();
         let before = std::mem::take(&mut row.replicas);
         row.replicas = self.replicas_on(hub, &command.nodes, &before)?;
         row.version += 1;
@@ -133,6 +135,7 @@ impl State<'_> {
             version: before.version + 1,
             left: Vec::new(),
             founded: Some(founded),
+            fencing: before.fencing.and_then(|it| Fencing::only(&it.fences())),
         };
         self.store_placement(hub, partition, &before.replicas, &row)
     }
@@ -213,7 +216,7 @@ impl State<'_> {
         Ok(self.meta.replicas + if is_witness { WITNESSES_FROM } else { 0 })
     }
 
-    fn store_placement(
+    pub(super) fn store_placement(
         &mut self,
         hub: HubId,
         partition: PartitionId,

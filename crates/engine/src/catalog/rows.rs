@@ -15,6 +15,7 @@ use crate::catalog::{
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::partition::command::{Moment, RequestId};
 use crate::rows::{Key, KeyBuilder, Row};
+use crate::serving::fencing::Fencing;
 use crate::time::Timestamp;
 
 pub(crate) const META: u8 = 0xc1;
@@ -235,6 +236,8 @@ pub(crate) struct PlacementRow {
     pub(crate) left: Vec<u64>,
     #[prost(message, optional, tag = "100")]
     pub(crate) founded: Option<Founded>,
+    #[prost(message, optional, boxed, tag = "115")]
+    pub(crate) fencing: Option<Box<Fencing>>,
 }
 
 impl Row for PlacementRow {}
@@ -258,7 +261,7 @@ impl PlacementRow {
     /// What holds where there is no row.
     pub(crate) fn implied() -> Self {
         let replicas = vec![ReplicaPart { replica: 1, node: 1 }];
-        Self { first: vec![1], replicas, version: 0, left: Vec::new(), founded: None }
+        Self { first: vec![1], replicas, version: 0, fencing: None, left: Vec::new(), founded: None }
     }
 
     pub(crate) fn view(&self, hub: HubId, partition: PartitionId) -> PlacementView {
@@ -267,6 +270,7 @@ impl PlacementRow {
             hub,
             partition,
             first: self.first.clone(),
+            fencing: self.fencing.clone(),
             replicas: self.replicas.iter().map(replica).collect(),
             version: self.version,
             left: self.left.iter().copied().map(NodeId).collect(),

@@ -129,6 +129,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
         Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,
         Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
+        Command::RaiseFences(_) | Command::NoteSeedSet(_) => super::FENCES_SINCE,
         Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
         Command::CreateHub(CreateHub { placement: Some(_), .. })
         | Command::SetNodeState(SetNodeState { version: Some(_), .. })

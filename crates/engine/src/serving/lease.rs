@@ -19,6 +19,8 @@ pub struct Lease {
     /// Until when each node that was asked lets this one serve.
     granted: BTreeMap<NodeId, Duration>,
     lineages: Lineages,
+    /// Fences read from the catalog. No grant counts until they are adopted.
+    fences: Lineages,
     /// Never decreases: a grant stays valid if the seed nodes change.
     until: Duration,
 }
@@ -38,6 +40,18 @@ impl Lease {
     pub fn know(&mut self, seeds: BTreeSet<NodeId>) {
         self.granted.retain(|node, _| seeds.contains(node));
         self.seeds = seeds;
+    }
+
+    /// Takes the catalog's fences. Call with every [`Self::know`]: new seed nodes may not have them yet.
+    pub fn learn(&mut self, fences: &Lineages) {
+        if !mutants::active(mutants::CATALOG_FENCES_IGNORED) {
+            fences.iter().for_each(|(group, lineage)| self.fences.raise(group, lineage));
+        }
+    }
+
+    /// Whether no part of the remaining lease rests on an earlier seed set.
+    pub fn is_from_current_seeds(&self, now: Duration) -> bool {
+        self.until <= self.majority().max(now) || mutants::active(mutants::SEED_SET_REPORTED_EARLY)
     }
 
     /// Whom to ask.
@@ -70,7 +84,7 @@ impl Lease {
         grant: &Grant,
         margin: Duration,
     ) -> Heard {
-        let news = self.lineages.news_in(&grant.lineages);
+        let news = self.lineages.news_in(&grant.lineages.iter().chain(self.fences.iter()).collect());
         if !news.is_empty() && !mutants::active(mutants::NODE_LEASE_BEFORE_ITS_NEWS) {
             return Heard::News(news);
         }

@@ -2,6 +2,7 @@
 //!
 //! - [`seed`]: granting, and when all earlier grants have expired
 //! - [`lease`]: the grants that a node holds from a quorum
+//! - [`fencing`]: fences and past seed sets in the catalog
 //! - [`clocks`]: cluster time
 //!
 //! Raft cannot fence an abandoned group: evicted replicas that return can form a quorum, elect a
@@ -9,6 +10,7 @@
 //! runs an ended lineage. The caller supplies monotonic time.
 
 pub mod clocks;
+pub mod fencing;
 pub mod lease;
 pub mod seed;
 

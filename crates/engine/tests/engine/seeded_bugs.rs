@@ -17,6 +17,7 @@ fn tells_otherwise(text: &str, tell: fn(&str) -> String) -> bool {
 fn is_seen() -> bool {
     catalog::TRANSCRIPTS.iter().any(|name| tells_otherwise(&catalog::transcript(name), catalog::tell))
         || transcripts().iter().any(|(_, text)| tells_otherwise(text, tell))
+        || !matches!(catch_unwind(models::seed_sets::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::serving::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::lease::explore), Ok(Ok(_)))
 }

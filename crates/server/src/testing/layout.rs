@@ -35,6 +35,7 @@ pub fn layout() -> Layout {
         first: vec![1],
         replicas: (1..).zip(nodes).map(|(replica, id)| ReplicaView { replica, node: NodeId(*id) }).collect(),
         version: 0,
+        fencing: None,
         left: Vec::new(),
         founded: None,
     };

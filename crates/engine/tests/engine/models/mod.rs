@@ -10,6 +10,7 @@ use engine::mutants;
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 pub(crate) mod lease;
+pub(crate) mod seed_sets;
 pub(crate) mod serving;
 
 /// Goes through all worlds of a model. An error says by which steps one comes about that must not be.

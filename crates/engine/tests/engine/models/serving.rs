@@ -3,7 +3,7 @@
 //!
 //! Of three seeds two must let the node serve, and two must say that nobody serves
 //! by the old history any more, for something to go wrong. So one does both: that one is here. Another grants
-//! whatever it is asked, and the third says that all is over. Not here: consensus, and other seeds than before.
+//! whatever it is asked, and the third says that all is over. Not here: consensus, and changing seeds (`seed_sets`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -113,6 +113,11 @@ pub(crate) struct OnDisk {
 }
 
 impl OnDisk {
+    /// Whether the last write succeeded.
+    pub(super) fn is_current(&self) -> bool {
+        self.written.is_some()
+    }
+
     fn keep(&mut self, disk: &dyn Disk, path: &Path, now: CacheFile) {
         if self.written.as_ref() == Some(&now.hash) {
             return;

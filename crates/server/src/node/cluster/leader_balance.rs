@@ -199,6 +199,7 @@ mod tests {
             first: vec![1, 2, 3],
             replicas: replicas.clone(),
             version: 1,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         };

@@ -1,4 +1,4 @@
-//! Ends a group's lineage: seed nodes persist the new one, and confirm when no node serves the old one any more.
+//! Persists fences, and confirms one when no grant of this node lets another serve the ended lineage.
 //!
 //! A seed node syncs `DATA_DIR/cluster/histories` before it confirms. If it cannot read that file it does not start,
 //! because it could grant a lease to a node that must stop.
@@ -90,37 +90,28 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageS
 impl Leasing {
     /// Handles a request to persist a new lineage. The sender retries until this seed node confirms.
     pub(super) fn begins(&self, from: NodeId, begun: Begun) {
-        let (group, lineage) = begun.into();
-        if self.is_over(group, lineage) {
+        if self.enforce(begun.into()) {
             let _sent = self.links.send(from, Lane::Urgent, Kind::Began(begun));
-        } else {
-            self.want(group, lineage);
         }
+    }
+
+    /// Whether `grantor` has confirmed all these fences. Asks it for the others; call again to retry.
+    pub(super) fn confirm(&self, grantor: NodeId, lineages: &Lineages) -> bool {
+        let mut is_confirmed = true;
+        for fence in lineages.iter() {
+            if grantor == self.me {
+                is_confirmed &= self.enforce(fence);
+            } else if !self.has_confirmed(grantor, fence) {
+                let _sent = self.links.send(grantor, Lane::Urgent, Kind::Begins(fence.into()));
+                is_confirmed = false;
+            }
+        }
+        is_confirmed
     }
 }
 
 impl Node {
-    /// Starts a new lineage, and returns once no node can ever serve an older one again. With a quorum of seed nodes,
-    /// that takes at most the longest node lease. Writes acknowledged until then may exist only in the old lineage.
-    pub async fn begin_history(&self, group: Group, lineage: Lineage) {
-        let leasing = &self.hearing.leasing;
-        let begun = Begun::from((group, lineage));
-        while !leasing.most_say_over(group, lineage) {
-            for seed in leasing.seeds() {
-                if seed != self.gateway().me() {
-                    // The loop retries a lost message.
-                    let _sent = self.gateway().links().send(seed, Lane::Urgent, Kind::Begins(begun));
-                } else if leasing.is_over(group, lineage) {
-                    leasing.began(seed, begun);
-                } else {
-                    leasing.want(group, lineage);
-                }
-            }
-            tokio::time::sleep(leasing.settings.renew).await;
-        }
-    }
-
-    /// Persists this seed node's pending state.
+    /// Persists this node's pending state.
     pub(super) fn keep_histories(&self) {
         let leasing = &self.hearing.leasing;
         let Some(histories) = leasing.wanted() else { return };

@@ -6,13 +6,14 @@
 //! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
 //! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
 //! - [`outages`]: declares quorum loss; [`restart`]: reopens one replica
-//! - [`node_lease`]: whether this node may serve; `lineages`: which lineages have ended
+//! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
 mod catalog_cache;
 pub mod corrupt_replicas;
 mod disk_space;
 mod duplicates;
+pub mod fence;
 mod health_reports;
 pub mod leader_balance;
 pub mod leases;

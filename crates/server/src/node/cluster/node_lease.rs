@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use engine::catalog::PlacementView;
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::{Heard, Lease};
@@ -46,7 +47,7 @@ pub(crate) struct Leasing {
     /// The time according to a quorum of seed nodes.
     pub(crate) agreed: AgreedTime,
     pub(super) settings: config::Serving,
-    me: NodeId,
+    pub(super) me: NodeId,
     pub(super) links: Links,
     clock: Arc<dyn Clock>,
     inside: Mutex<Inner>,
@@ -131,10 +132,15 @@ impl Leasing {
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Updates the set of seed nodes.
+    /// Loads the catalog's fences and then its seed nodes, so that a new seed node never grants without them.
     pub(super) fn know(&self, layout: &Layout) {
         let Some(seeds) = seeds(layout) else { return };
+        let fences = layout.placement(CATALOG, PartitionId(0)).map(PlacementView::fences).unwrap_or_default();
+        for fence in fences.iter() {
+            self.enforce(fence);
+        }
         let mut inside = self.lock();
+        inside.lease.learn(&fences);
         if *inside.lease.seeds() != seeds {
             inside.lease.know(seeds);
             self.moved.notify_one();
@@ -243,32 +249,35 @@ impl Leasing {
         self.lock().lease.seeds().clone()
     }
 
-    /// On a seed node: whether all its grants for older lineages have expired.
-    pub(super) fn is_over(&self, group: Group, lineage: Lineage) -> bool {
-        self.lock().seed.is_over(group, lineage, now(&*self.clock))
+    /// See [`Lease::is_from_current_seeds`].
+    pub(super) fn is_from_current_seeds(&self) -> bool {
+        self.lock().lease.is_from_current_seeds(now(&*self.clock))
     }
 
-    /// On a seed node: schedules a new lineage to be persisted.
-    pub(super) fn want(&self, group: Group, lineage: Lineage) {
+    /// Enforces a committed fence. Returns whether it is on disk and every grant made without it has expired. Former
+    /// seed nodes confirm too, because a lost node may still ask them.
+    pub(super) fn enforce(&self, (group, lineage): (Group, Lineage)) -> bool {
         let mut inside = self.lock();
-        if inside.lease.seeds().contains(&self.me) && !inside.seed.lineages().knows(group, lineage) {
+        let now = now(&*self.clock);
+        if !inside.wanted.lineages.knows(group, lineage) {
             inside.wanted.lineages.raise(group, lineage);
+            inside.over.raise(group, lineage);
+            inside.seed.raise(group, lineage, now);
             self.moved.notify_one();
         }
+        inside.kept.lineages.knows(group, lineage) && inside.seed.is_over(group, lineage, now)
     }
 
-    /// The state to persist, if it differs from that on disk.
+    /// The state to persist, if it differs from that on disk. Only seed nodes need to store the lease length.
     pub(super) fn wanted(&self) -> Option<LineageStore> {
-        let inside = self.lock();
-        (inside.wanted != inside.kept).then(|| inside.wanted.clone())
+        let Inner { wanted, kept, lease, .. } = &*self.lock();
+        let is_due = wanted.lineages != kept.lineages || (wanted != kept && lease.seeds().contains(&self.me));
+        is_due.then(|| wanted.clone())
     }
 
     /// Records that this state is now on disk.
     pub(super) fn keeps(&self, kept: LineageStore) {
-        let at = now(&*self.clock);
-        let mut inside = self.lock();
-        kept.lineages.iter().for_each(|(group, lineage)| inside.seed.raise(group, lineage, at));
-        inside.kept = kept;
+        self.lock().kept = kept;
     }
 
     /// Records a seed node's confirmation of a new lineage.
@@ -276,12 +285,8 @@ impl Leasing {
         self.lock().said_over.entry(begun.into()).or_default().insert(seed);
     }
 
-    /// Whether a quorum of seed nodes has confirmed the lineage.
-    pub(super) fn most_say_over(&self, group: Group, lineage: Lineage) -> bool {
-        let inside = self.lock();
-        let said = inside.said_over.get(&(group, lineage));
-        let seeds = inside.lease.seeds();
-        said.is_some_and(|said| said.intersection(seeds).count() > seeds.len() / 2)
+    pub(super) fn has_confirmed(&self, seed: NodeId, fence: (Group, Lineage)) -> bool {
+        self.lock().said_over.get(&fence).is_some_and(|seeds| seeds.contains(&seed))
     }
 }
 
@@ -323,9 +328,7 @@ impl Node {
         let leasing = &self.hearing.leasing;
         let mut served = false;
         loop {
-            if leasing.seeds().contains(&self.gateway().me()) {
-                leasing.pulse.step(|| self.keep_histories());
-            }
+            leasing.pulse.step(|| self.keep_histories());
             self.give_up_histories().await;
             leasing.ask();
             let serves = self.serves();
@@ -352,12 +355,13 @@ impl Node {
         tokio::task::block_in_place(|| drop(leasing.lock_opening()));
         for (seat, _) in self.seats.all() {
             let group = (seat.hub, seat.partition);
-            if news.count(group, Lineage(seat.key.lineage)) {
+            // A replica of the new lineage may have replaced it while another was closing.
+            if news.count(group, Lineage(seat.key.lineage)) || self.seats.find(seat.key).is_none() {
                 continue;
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
             tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
-            self.close_replica(group, super::Broken::Over).await;
+            self.release_replica(group).await;
         }
         leasing.lock().lease.adopt(&news);
     }

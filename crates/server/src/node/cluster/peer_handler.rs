@@ -62,8 +62,6 @@ pub(crate) enum Broken {
     Damaged(GroupKey),
     /// It failed to open, and may open after a restart.
     Failed(GroupKey),
-    /// Its lineage has ended.
-    Over,
     /// A rolled-back catalog has given its hub's id to another hub.
     Contested,
     /// An operator is restarting it.
@@ -143,7 +141,7 @@ impl PeerHandler {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         let unopened = broken.values().filter_map(|why| match why {
             Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
-            Broken::Over | Broken::Contested | Broken::Restarting => None,
+            Broken::Contested | Broken::Restarting => None,
         });
         unopened.collect()
     }

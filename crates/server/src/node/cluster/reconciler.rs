@@ -65,6 +65,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "a cluster task failed: {ended}"),
         () = Box::pin(rounds) => {}
         () = node.keep_listening() => {}
+        () = Box::pin(node.report_seed_sets()) => {}
         () = node.keep_reporting() => {}
         () = node.keep_suspects() => {}
         () = leases::run(Arc::clone(&node)) => {}

@@ -59,7 +59,7 @@ impl Node {
         self.release_replica(group).await;
     }
 
-    async fn release_replica(&self, (hub, partition): Group) {
+    pub(super) async fn release_replica(&self, (hub, partition): Group) {
         if let Ok(member) = self.member_of(hub, partition) {
             member.release().await;
         }

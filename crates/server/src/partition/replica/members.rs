@@ -459,6 +459,7 @@ mod tests {
             first: vec![1],
             replicas: replicas.into(),
             version: 3,
+            fencing: None,
             left: Vec::new(),
             founded: None,
         };

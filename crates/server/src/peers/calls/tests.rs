@@ -145,6 +145,7 @@ fn placement() -> PlacementView {
         first: vec![1, 2, 3],
         replicas: vec![replica(1, 4), replica(5, 6)],
         version: 2,
+        fencing: None,
         left: vec![NodeId(9)],
         founded: Some(Founded { lineage: 2, index: 40 }),
     }
@@ -313,6 +314,20 @@ fn lease_change() -> LeaseChange {
     LeaseChange { epoch: 3, from: "west".to_owned(), ..LeaseChange::default() }
 }
 
+fn meta() -> Meta {
+    Meta {
+        partition: Some(PartitionId(0)),
+        partitions: 16,
+        epoch: Epoch { lineage: Lineage(1), lease: LeaseEpoch(2), term: 3 },
+        owner: "here".to_owned(),
+        app: "shop".to_owned(),
+        applied: LogId { term: 3, index: 9 },
+        at: at(1),
+        digest: u64::MAX,
+        orphans: 1,
+    }
+}
+
 fn answers() -> Vec<QueryResult> {
     let tasks = OpenTasks { activities: 1, children: 2, timers: 3, calls: 4, locks: 5 };
     let reason = || "why".to_owned();
@@ -331,17 +346,6 @@ fn answers() -> Vec<QueryResult> {
     let lock = entity_of.lock.clone().expect("it is locked");
     let locked =
         LockedEntity { entity: entity("@c@d"), holder: lock.clone(), waiters: vec![lock.clone(), lock] };
-    let meta = Meta {
-        partition: Some(PartitionId(0)),
-        partitions: 16,
-        epoch: Epoch { lineage: Lineage(1), lease: LeaseEpoch(2), term: 3 },
-        owner: "here".to_owned(),
-        app: "shop".to_owned(),
-        applied: LogId { term: 3, index: 9 },
-        at: at(1),
-        digest: u64::MAX,
-        orphans: 1,
-    };
     let by_status = [(StatusName::Running, 4)].into();
     vec![
         QueryResult::Instance(None),
@@ -366,7 +370,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Feed(standing()),
         QueryResult::FeedEvents(vec![letter().event]),
         QueryResult::FeedLetters(vec![letter()]),
-        QueryResult::Meta(meta),
+        QueryResult::Meta(meta()),
         QueryResult::Hubs(vec![hub()]),
         QueryResult::Nodes(CHARTER, vec![node()]),
         QueryResult::Placements(vec![placement()]),

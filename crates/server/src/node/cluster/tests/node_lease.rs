@@ -42,11 +42,25 @@ async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
     let mut members = three(&net).await;
     let hub = members[0].hub().await;
     let group = (hub.id(), PartitionId(0));
+    let (lost, nobody) = ([NodeId(3)].into(), [].into());
+    let first = Arc::clone(&members[0].node);
+    let mut known = first.known();
+    let reported = known.wait_for(|layout| {
+        layout.placements[0].replicas.len() == 3 && first.unfenceable(layout, &lost).is_empty()
+    });
+    drop(tokio::time::timeout(PATIENCE, reported).await.expect("the third reports its seed set"));
     // The third is elsewhere while somebody gives the partition up.
     let third = members.remove(2);
     let disk = third.end(&net).await;
-    let is_over = members[0].node.begin_history(group, Lineage(2));
-    tokio::time::timeout(PATIENCE, is_over).await.expect("most seeds are there");
+    let lineages = [(group, Lineage(2))].into_iter().collect();
+    let fenced = async { while first.fence(&lineages, &lost, &nobody).await.is_err() {} };
+    tokio::time::timeout(PATIENCE, fenced).await.expect("most seeds are there");
+    let (layout, unknown) = (first.layout().await.expect("a quorum"), [NodeId(9)].into());
+    assert_eq!(layout.placements[0].fences(), lineages);
+    assert_eq!(first.unfenceable(&layout, &unknown), unknown, "it may remember any seed set");
+    first.fence(&lineages, &unknown, &unknown).await.expect("it is attested");
+    assert!(!first.hearing.is_broken(group.0, group.1), "the new lineage may open");
+    drop(first);
     let closed = |member: &Member| member.node.seats.get(group.0, group.1).is_none();
     for member in &members {
         // One that was held up has no lease, and gets none before it has closed its replica.
