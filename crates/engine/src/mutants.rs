@@ -102,6 +102,14 @@ pub const NODE_LEASE_FROM_THE_ANSWER: &str = "node-lease-from-the-answer";
 pub const NODE_LEASE_BEFORE_ITS_NEWS: &str = "node-lease-before-its-news";
 /// A restarted seed node assumes that it has no outstanding grants.
 pub const SEED_FORGETS_WHAT_IT_GRANTED: &str = "seed-forgets-what-it-granted";
+/// A recovery takes one survivor of three as proof that nothing is lost.
+pub const MINORITY_PROVES_NO_LOSS: &str = "minority-proves-no-loss";
+/// A recovery continues from the first survivor instead of the most advanced.
+pub const FIRST_SURVIVOR_CHOSEN: &str = "first-survivor-chosen";
+/// A recovery drops the entries after the survivor's commit index.
+pub const UNCOMMITTED_TAIL_DROPPED: &str = "uncommitted-tail-dropped";
+/// A recovered partition waits for messages that their sender has deleted.
+pub const LOST_MESSAGES_AWAITED: &str = "lost-messages-awaited";
 /// A fence counts as proven once the current seed nodes confirm it.
 pub const PAST_SEED_SETS_IGNORED: &str = "past-seed-sets-ignored";
 /// A node learns of fences only from grants.
@@ -159,6 +167,10 @@ pub const ALL: &[&str] = &[
     NODE_LEASE_FROM_THE_ANSWER,
     NODE_LEASE_BEFORE_ITS_NEWS,
     SEED_FORGETS_WHAT_IT_GRANTED,
+    MINORITY_PROVES_NO_LOSS,
+    FIRST_SURVIVOR_CHOSEN,
+    UNCOMMITTED_TAIL_DROPPED,
+    LOST_MESSAGES_AWAITED,
     PAST_SEED_SETS_IGNORED,
     CATALOG_FENCES_IGNORED,
     SEED_SET_REPORTED_EARLY,

@@ -45,8 +45,8 @@ pub use credentials::{
     CREDENTIALS_MAX, CreateCredential, CredentialView, RemoveCredential, Role, SECRET_HASH_BYTES, credentials,
 };
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
-pub use hub_limits::{ActivityLimit, HubLimits, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits};
 pub use fences::{FENCES_SINCE, NoteSeedSet, RaiseFences};
+pub use hub_limits::{ActivityLimit, HubLimits, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
     LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,

@@ -9,6 +9,7 @@ use std::fmt;
 
 use super::{Evidence, Survivors};
 use crate::id::{LogId, NodeId};
+use crate::mutants;
 
 /// Where data comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +45,11 @@ impl Survivors {
         let bases = self.sources().filter(|(_, it)| it.has_rows());
         let candidates =
             bases.flat_map(|base| self.sources().filter_map(move |end| Some((join(base, end)?, end.1))));
-        candidates.filter(|(choice, _)| choice.last.index > 0).max_by_key(|(choice, end)| {
+        let mut candidates = candidates.filter(|(choice, _)| choice.last.index > 0);
+        if mutants::active(mutants::FIRST_SURVIVOR_CHOSEN) {
+            return candidates.next();
+        }
+        candidates.max_by_key(|(choice, end)| {
             let kept = self.sources().filter(|(_, it)| end.has_commits_of(it));
             let commit = kept.map(|(_, it)| it.known_commit()).max().unwrap_or(0);
             let commit = commit.max(end.known_commit().min(choice.last.index));
@@ -55,7 +60,10 @@ impl Survivors {
 
 /// Continues the rows of one source to the end of another, unless there is a gap between them.
 fn join((base, rows): (Source, &Evidence), (tail, log): (Source, &Evidence)) -> Option<Choice> {
-    let last = LogId::from(log.end());
+    let mut last = LogId::from(log.end());
+    if mutants::active(mutants::UNCOMMITTED_TAIL_DROPPED) {
+        last = LogId { term: log.term_at(log.known_commit())?, index: log.known_commit() };
+    }
     let has_gap = rows.has_log() && rows.applied.index < rows.compacted.index;
     if has_gap {
         return None;

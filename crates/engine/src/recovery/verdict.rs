@@ -8,6 +8,7 @@ use std::fmt;
 
 use super::{Condition, Evidence, Membership, Source, Survivors};
 use crate::id::PartitionId;
+use crate::mutants;
 
 /// Whether acknowledged writes are lost, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -61,7 +62,7 @@ impl Survivors {
         }
         for half in halves {
             let intact = half.iter().filter(|voter| self.intact().any(|it| it.replica == **voter)).count();
-            if intact * 2 < half.len() {
+            if intact * 2 < half.len() && !(intact > 0 && mutants::active(mutants::MINORITY_PROVES_NO_LOSS)) {
                 return Verdict::QuorumNotCovered { intact, voters: half.len() };
             }
         }

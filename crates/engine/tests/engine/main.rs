@@ -20,6 +20,7 @@ mod payloads;
 mod placement;
 mod random;
 mod random_entities;
+mod recovery;
 mod scenarios;
 mod schedules;
 mod script;

@@ -8,14 +8,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use engine::mutants;
 
 use crate::scenarios::{tell, transcripts};
-use crate::{catalog, models};
+use crate::{catalog, models, recovery};
 
 fn tells_otherwise(text: &str, tell: fn(&str) -> String) -> bool {
     catch_unwind(AssertUnwindSafe(|| tell(text))).ok().as_deref() != Some(text)
 }
 
 fn is_seen() -> bool {
-    catalog::TRANSCRIPTS.iter().any(|name| tells_otherwise(&catalog::transcript(name), catalog::tell))
+    catch_unwind(recovery::basic_rules).is_err()
+        || catalog::TRANSCRIPTS.iter().any(|name| tells_otherwise(&catalog::transcript(name), catalog::tell))
         || transcripts().iter().any(|(_, text)| tells_otherwise(text, tell))
         || !matches!(catch_unwind(models::seed_sets::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::serving::explore), Ok(Ok(_)))

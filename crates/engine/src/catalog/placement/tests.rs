@@ -240,7 +240,16 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
 pub(super) fn placement(hub: u32, partition: u32, nodes: &[NodeId]) -> PlacementView {
     let replicas = (1..).zip(nodes).map(|(replica, node)| ReplicaView { replica, node: *node }).collect();
     let (hub, partition) = (HubId(hub), PartitionId(partition));
-    PlacementView { hub, partition, first: vec![1], replicas, version: 0, fencing: None, left: Vec::new(), founded: None }
+    PlacementView {
+        hub,
+        partition,
+        first: vec![1],
+        replicas,
+        version: 0,
+        fencing: None,
+        left: Vec::new(),
+        founded: None,
+    }
 }
 
 /// Makes moves until there are none; how many there were.

@@ -5,6 +5,7 @@
 
 use super::{Channel, channel, parked};
 use crate::id::{Lineage, PartitionId};
+use crate::mutants;
 use crate::partition::state::dedup::ReceivedRow;
 use crate::partition::state::outbox::OutboxCursor;
 use crate::partition::state::{State, keys};
@@ -98,7 +99,8 @@ impl ChannelRepair {
         let doubtful = range(own.committed.max(own.acknowledged), own.sent.min(peer.received));
         let repair = Self {
             peer: own.peer,
-            lost: range(own.received, peer.acknowledged),
+            lost: range(own.received, peer.acknowledged)
+                .filter(|_| !mutants::active(mutants::LOST_MESSAGES_AWAITED)),
             repeatable: range(own.sent, peer.received),
             parked: doubtful.filter(|_| loss != Loss::Impossible),
         };
