@@ -146,6 +146,9 @@ impl Membership {
             node.has_founded().await?;
         }
         self.files.has_run(&self.kept)?;
+        if self.files.is_expelled()? {
+            FrameHandler::removed(&*self.gateway);
+        }
         let Some(listener) = self.listener.take() else { return Ok(()) };
         let mut incarnation = [0; 8];
         self.platform.entropy.fill(&mut incarnation);
@@ -168,6 +171,7 @@ impl Membership {
             identity,
             incarnation: u64::from_le_bytes(incarnation),
             agreed: self.gateway.agreed().clone(),
+            expelled: self.kept.gone.iter().copied().collect(),
             listener,
             hears: Arc::clone(&self.gateway) as Arc<dyn FrameHandler>,
             settings: self.settings,
@@ -179,15 +183,20 @@ impl Membership {
         let sessions = sessions.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
         let at_first: BTreeMap<_, _> =
             self.kept.nodes.clone().into_iter().chain(self.moved.clone()).collect();
+        if self.gateway.is_removed() {
+            sessions.stop().await;
+        }
         sessions.know(at_first.clone());
         // Nobody has set it before: this is called once.
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
         let following = reconciler::run(Arc::clone(node), Some(self.about.clone()), stop);
+        let leaving = leave_if_removed(Arc::clone(&self.gateway), Arc::clone(&sessions), self.files.clone());
         let knowing = know(Arc::clone(node), sessions, (self.files.clone(), self.kept.clone()));
         let all = Box::pin(async move {
             tokio::select! {
                 biased;
+                () = leaving => {}
                 () = following => {}
                 () = knowing => {}
                 () = renewing => {}
@@ -204,6 +213,18 @@ impl Membership {
             sessions.stop().await;
         }
     }
+}
+
+/// Isolates a removed node permanently, so that it cannot form a quorum with other removed nodes. The process keeps
+/// running, because an operator may still need its queued writes. Never returns.
+async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files: Files) {
+    gateway.until_removed().await;
+    if let Ok(Err(why)) = tokio::task::spawn_blocking(move || files.mark_expelled()).await {
+        tracing::warn!(code = why.code.id, %why, "failed to persist this node's removal");
+    }
+    sessions.stop().await;
+    tracing::error!(code = codes::PEER_REMOVED.id, "this node was removed from the cluster and has stopped serving");
+    std::future::pending().await
 }
 
 /// Where the other nodes are at each moment; `at_first` until the catalog is heard.
@@ -232,7 +253,6 @@ fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTree
 async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, NodeRecord)) {
     let mut known = node.known();
     drop(node);
-    kept.gone.iter().for_each(|node| sessions.expel(*node));
     while known.changed().await.is_ok() {
         let (nodes, last): (BTreeMap<NodeId, String>, _) = {
             let layout = known.borrow_and_update();

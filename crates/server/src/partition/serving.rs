@@ -1,7 +1,7 @@
 //! The deadline of the node lease, as replicas see it. `node::cluster::node_lease` renews it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use platform::Clock;
@@ -16,13 +16,14 @@ pub struct Serving(Option<Arc<Until>>);
 #[derive(Debug)]
 struct Until {
     micros: AtomicU64,
+    is_revoked: AtomicBool,
     clock: Arc<dyn Clock>,
 }
 
 impl Serving {
     /// Starts without a lease.
     pub fn not_yet(clock: Arc<dyn Clock>) -> Self {
-        Self(Some(Arc::new(Until { micros: AtomicU64::new(0), clock })))
+        Self(Some(Arc::new(Until { micros: AtomicU64::new(0), is_revoked: AtomicBool::new(false), clock })))
     }
 
     /// Whether it may. Asked at the moment at which something leaves, since a process may stand still for long
@@ -30,7 +31,13 @@ impl Serving {
     pub fn lasts(&self) -> bool {
         self.0.as_ref().is_none_or(|until| {
             now(&*until.clock) < Duration::from_micros(until.micros.load(Ordering::Relaxed))
+                && !until.is_revoked.load(Ordering::Relaxed)
         })
+    }
+
+    /// Ends the lease for the life of the process, whatever is granted later.
+    pub fn revoke(&self) {
+        self.0.as_ref().inspect(|until| until.is_revoked.store(true, Ordering::Relaxed));
     }
 
     /// It may until then, by the clock that it asks.

@@ -4,7 +4,6 @@
 //! sends calls, and `routing` tracks leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use engine::catalog::LIMITS_SINCE;
@@ -55,7 +54,7 @@ pub struct Gateway {
     able: OnceLock<(Serving, Gauge)>,
     here: Mutex<BTreeMap<Key, u32>>,
     /// Whether others say that this node was removed.
-    removed: AtomicBool,
+    removed: watch::Sender<bool>,
     /// Hears what is between replicas and of the catalog.
     replicas: OnceLock<Arc<dyn FrameHandler>>,
 }
@@ -101,7 +100,7 @@ impl Gateway {
             served: RwLock::default(),
             able: OnceLock::new(),
             here: Mutex::default(),
-            removed: AtomicBool::new(false),
+            removed: watch::Sender::new(false),
             replicas: OnceLock::new(),
         })
     }
@@ -133,7 +132,12 @@ impl Gateway {
 
     /// Whether peers report that this node was permanently removed from the cluster.
     pub fn is_removed(&self) -> bool {
-        self.removed.load(Ordering::Relaxed)
+        *self.removed.borrow()
+    }
+
+    /// Waits until [`Self::is_removed`].
+    pub async fn until_removed(&self) {
+        let _closed = self.removed.subscribe().wait_for(|removed| *removed).await.is_err();
     }
 
     pub(crate) fn numbering(&self) -> &RequestIds {
@@ -561,7 +565,8 @@ impl FrameHandler for Gateway {
     }
 
     fn removed(&self) {
-        self.removed.store(true, Ordering::Relaxed);
+        self.able.get().inspect(|(serving, _)| serving.revoke());
+        self.removed.send_replace(true);
     }
 }
 

@@ -10,6 +10,7 @@
 mod availability;
 mod backup;
 mod diagnosis;
+mod offline;
 mod peers;
 mod recovery;
 mod reference;
@@ -22,6 +23,7 @@ mod work;
 pub use availability::*;
 pub use backup::*;
 pub use diagnosis::*;
+pub use offline::*;
 pub use peers::*;
 pub use recovery::*;
 pub use reference::reference_page;
@@ -90,6 +92,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         PEER_CODES,
         BACKUP_CODES,
         RECOVERY_CODES,
+        OFFLINE_CODES,
         DIAGNOSIS_CODES,
         TOPIC_CODES,
         STORAGE_CODES,

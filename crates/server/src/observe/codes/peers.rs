@@ -65,7 +65,7 @@ super::codes! { PEER_CODES
     }
     Error PEER_REMOVED "OL-5017" "removed node tried to connect" {
         "A node that was permanently removed from the cluster connected. Node ids are never reused."
-        "Peers reject the node. It reports not ready and queues no writes. Nothing was changed."
+        "Peers reject the node. It stops serving, voting and granting node leases, and queues no writes. The file `cluster/expelled` keeps it so after a restart. Its data is unchanged."
         "On the removed node, check `outlast node queued list` and resubmit any pending writes to another node, then stop it. To reuse the machine, join it as a new node with an empty data directory."
     }
     Warning PEER_MISUNDERSTOOD "OL-5018" "peer message cannot be decoded" {
@@ -116,7 +116,7 @@ super::codes! { PEER_CODES
     Error CATALOG_OLDER "OL-5029" "catalog rollback detected" {
         "The catalog is older than a version this node has already seen: its leader, or a majority of seed nodes, was restored from an older copy. The log line names the leader."
         "This node ignores that catalog: it removes no task hubs or replicas and sends it no changes. A task hub whose id was reassigned is closed here until the next restart. The node resumes automatically when an up-to-date catalog responds."
-        "If one node was restored, stop it so that the others elect an up-to-date leader, then join it under a new name with an empty data directory. If a majority were restored, this node may hold the only copy of the lost data: stop it, copy its data directory, and follow docs/operations/runbooks/restored-from-old-copy.md."
+        "After a cluster recovery, stop this node and run `outlast cluster recover apply` on it. If one node was restored, stop it so that the others elect an up-to-date leader, then join it under a new name with an empty data directory. If a majority were restored, this node may hold the only copy of the lost data: stop it, copy its data directory, and follow docs/operations/runbooks/restored-from-old-copy.md."
     }
     Error NODE_REFUSED "OL-5030" "catalog rejected the node's registration" {
         "The catalog rejected the node's name, address or domains: the name is taken, the node was removed, or a value is invalid. The log line gives the reason."

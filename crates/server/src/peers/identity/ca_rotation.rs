@@ -25,8 +25,12 @@ pub enum Key {
 
 /// Generates a new CA for a node's cluster, as PEM certificate and key. Changes no file.
 pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
-    let authority =
-        CertificateAuthority::found(files.of_a_node()?.cluster, now).map_err(|why| no_good(&why))?;
+    make_for(files.of_a_node()?.cluster, now)
+}
+
+/// [`make`] without a data directory.
+pub(crate) fn make_for(cluster: super::ClusterId, now: Duration) -> Result<String, Refusal> {
+    let authority = CertificateAuthority::found(cluster, now).map_err(|why| no_good(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 

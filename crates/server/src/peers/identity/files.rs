@@ -8,6 +8,9 @@
 //! | `ca.key` | the CA's private key | nodes that let others join |
 //! | `tokens/` | join tokens that were made here (`tokens`) | the same |
 //! | `has-run` | marks that a WAL belongs to this identity | nodes that have run |
+//! | `expelled` | marks that the node must never serve again | nodes that know they were removed |
+//! | `retired/` | certificates and key under the previous CA | survivors of a recovery that replaced the CA |
+//! | `recovery-plan.json` | blocks startup | nodes on which `cluster recover apply` is unfinished |
 //!
 //! Files are replaced atomically. `identity.json` is written last, and its presence marks a complete
 //! identity. Only the process's owner can read the private keys.
@@ -32,6 +35,9 @@ const CA_KEY: &str = "ca.key";
 const NODE: &str = "node.pem";
 const NODE_KEY: &str = "node.key";
 const HAS_RUN: &str = "has-run";
+const EXPELLED: &str = "expelled";
+/// The plan of an unfinished `cluster recover apply`, relative to the data directory.
+pub const UNFINISHED_PLAN: &str = "cluster/recovery-plan.json";
 /// Beside the node log's segments, and says what `has-run` does.
 const OWNER: &str = "owner";
 /// A longer file is none of these.
@@ -123,6 +129,36 @@ impl Files {
 
     /// The proof that goes with it.
     pub fn identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
+        let retired = self.retired().read_identity(kept).ok().map(Box::new);
+        Ok(Identity { retired, ..self.read_identity(kept)? })
+    }
+
+    fn retired(&self) -> Self {
+        Self { dir: self.dir.join("retired"), ..self.clone() }
+    }
+
+    /// Stores the certificates and key of `previous`, with which the node can refuse peers that trust the old CA.
+    pub(crate) fn retire(&self, previous: &Self) -> Result<(), Refusal> {
+        for name in [CA, NODE, NODE_KEY] {
+            if let Some(text) = previous.read_file(name)? {
+                self.retired().write_file(name, &text, Readers::OwnerAlone)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the node has learned that it was removed from its cluster.
+    pub fn is_expelled(&self) -> Result<bool, Refusal> {
+        Ok(self.read_file(EXPELLED)?.is_some())
+    }
+
+    /// Durably records that the node was removed from its cluster.
+    pub fn mark_expelled(&self) -> Result<(), Refusal> {
+        let text = "This node was removed from its cluster. See `outlast explain OL-5017`.\n";
+        self.write_file(EXPELLED, text, Readers::All)
+    }
+
+    fn read_identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
         let proof = NodeCredentials {
             ca: self.read_needed(CA)?,
             certificate: self.read_needed(NODE)?,
@@ -203,6 +239,11 @@ impl Files {
     /// Before the node log is opened: an identity whose log is gone is refused. Its replicas have promised
     /// votes and entries that nobody here remembers; a new log would let them promise otherwise.
     pub fn check_data(&self, kept: &NodeRecord) -> Result<(), Refusal> {
+        let plan = self.data_dir.join(UNFINISHED_PLAN);
+        if self.disk.exists(&plan).map_err(|error| self.failed("look for", &plan, &error))? {
+            let text = format!("a cluster recovery was interrupted; its plan is in {}", plan.display());
+            return Err(Refusal::new(&codes::CLUSTER_RECOVERY_UNFINISHED, text));
+        }
         let is_ours = match (self.of_log().read_file(OWNER)?, self.read_file(HAS_RUN)?) {
             (Some(said), _) => said == owner(kept) && self.has_data()?,
             // Empty: of before logs said whose they are.

@@ -79,6 +79,7 @@ fn start(
     hears: Arc<Heard>,
 ) -> Arc<Sessions> {
     let start = Start {
+        expelled: Vec::new(),
         agreed: Agreed::not_yet(),
         identity: Arc::new(files.identity(kept).unwrap()),
         incarnation: kept.node.0,

@@ -122,6 +122,8 @@ pub struct Identity {
     pub(super) ca: CertificateDer<'static>,
     pub(super) shown: renewal::Shown,
     pub(super) key: PrivateKeyDer<'static>,
+    /// The node's identity from before a cluster recovery replaced the CA.
+    pub(super) retired: Option<Box<Self>>,
 }
 
 impl Identity {
@@ -140,7 +142,7 @@ impl Identity {
         if !is_for(&own, cluster, node) {
             return Err(Unusable::OtherNode { host: host_of(cluster, node) });
         }
-        Ok(Self { cluster, node, name, ca, shown: renewal::Shown::new(own), key })
+        Ok(Self { cluster, node, name, ca, shown: renewal::Shown::new(own), key, retired: None })
     }
 
     /// The fingerprint of the cluster's CA.

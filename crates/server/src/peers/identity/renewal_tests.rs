@@ -49,6 +49,7 @@ async fn start(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Start
     renewing.sign_here().unwrap();
     let heard = Arc::new(Heard::default());
     let sessions = Sessions::start(Start {
+        expelled: Vec::new(),
         agreed: Agreed::not_yet(),
         identity: Arc::clone(&identity),
         incarnation: kept.node.0,

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::table::{Occupied, Place, Table};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
+use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, say};
 use crate::observe::codes;
 use crate::peers::Refusal;
 use crate::peers::identity::{ClusterId, Identity, is_for};
@@ -117,6 +117,28 @@ impl Own {
         Ok(Greeted { stream, incoming, place, name })
     }
 
+    /// Refuses a peer whose certificate is from the retired CA, and tells it whether it was removed.
+    pub(super) async fn dismiss(
+        &self,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        certificate: Option<CertificateDer<'static>>,
+        table: &Table,
+    ) -> HandshakeError {
+        let Some(certificate) = certificate else { return HandshakeError::Refused(tls::no_certificate()) };
+        let refusal = match table.find_expelled(|node| is_for(&certificate, self.identity.cluster, node)) {
+            Some(node) => removed(node),
+            None => Refusal::new(
+                &codes::PEER_NOT_TRUSTED,
+                "a cluster recovery replaced the CA: run `outlast cluster recover apply` on every survivor",
+            ),
+        };
+        // A node of any release must read on to the verdict.
+        if say(&mut stream, &Hello { protocol_oldest: PROTOCOL_OLDEST, ..self.hello() }).await.is_ok() {
+            refuse(stream, &refusal).await;
+        }
+        HandshakeError::Refused(refusal)
+    }
+
     fn hello(&self) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -181,7 +203,7 @@ impl Own {
             return no(&codes::PEER_OTHER_NODE, format!("found node {node} at the address of node {wanted}"));
         }
         if table.is_expelled(node) {
-            return no(&codes::PEER_REMOVED, format!("node {node} was removed from the cluster"));
+            return Err(removed(node));
         }
         let peer = Peer { node, incarnation: hello.incarnation };
         if table.is_refused(&peer) {
@@ -192,6 +214,10 @@ impl Own {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+fn removed(node: NodeId) -> Refusal {
+    Refusal::new(&codes::PEER_REMOVED, format!("node {node} was removed from the cluster"))
 }
 
 /// The error for two live processes with the same node id.

@@ -1,7 +1,7 @@
 //! Peer sessions over TCP with mutual TLS: one per pair of nodes, reconnected on failure.
 //!
 //! - [`sessions`]: the public API and the listener. `table`: the current sessions.
-//! - `dialler`, [`connector`], `relay`: outbound connections.
+//! - `dialler`, [`connector`], `relay`, [`probe`]: outbound connections.
 //! - `tls`, `handshake`: authentication. `wire`: framing and handshake messages.
 //! - `session`: reading, writing and timeouts. `lanes`, `fair`: send queues.
 //! - `log_throttle`: rate-limited error logging.
@@ -15,6 +15,7 @@ mod fair;
 pub(super) mod handshake;
 mod lanes;
 mod log_throttle;
+pub mod probe;
 mod relay;
 mod session;
 pub mod sessions;

@@ -66,6 +66,8 @@ pub struct Start {
     pub incarnation: u64,
     /// What all nodes know.
     pub agreed: Agreed,
+    /// Removed nodes, which are rejected from the first connection on.
+    pub expelled: Vec<NodeId>,
     /// Where other nodes come in.
     pub listener: TcpListener,
     /// What becomes of what is heard.
@@ -97,6 +99,8 @@ pub(super) struct Shared {
     /// A permit for each connection that is carried for others.
     carried: Semaphore,
     listening: Arc<ServerConfig>,
+    /// TLS under the CA that a cluster recovery replaced. It only ever carries a refusal.
+    retired: Option<Arc<ServerConfig>>,
     joins: Option<Arc<Joins>>,
     pub(super) quiet: LogThrottle,
 }
@@ -114,7 +118,7 @@ impl Sessions {
     /// Listens from now on. Must be called within the runtime. An identity that does not fit together is
     /// an error.
     pub fn start(start: Start) -> Result<Arc<Self>, Unusable> {
-        let Start { identity, incarnation, agreed, listener, hears, settings, way, joins, clock, entropy } =
+        let Start { identity, incarnation, agreed, expelled, listener, hears, settings, way, joins, clock, entropy } =
             start;
         let dialling = tls::dialling(&identity, Arc::clone(&clock))?;
         let shared = Arc::new(Shared {
@@ -122,6 +126,7 @@ impl Sessions {
             dialling,
             carried: Semaphore::new(relay::CARRIED_MAX),
             listening: tls::listening(&identity, Arc::clone(&clock))?,
+            retired: identity.retired.as_ref().and_then(|old| tls::listening(old, Arc::clone(&clock)).ok()),
             own: Own { identity, incarnation, agreed },
             table: Table::new(),
             joins,
@@ -132,6 +137,7 @@ impl Sessions {
             clock,
             entropy,
         });
+        expelled.into_iter().for_each(|node| shared.table.expel(node));
         let known = watch::Sender::new(Addresses::new());
         let stopping = watch::Sender::new(false);
         let keeper = Supervisor {
@@ -306,9 +312,26 @@ enum Met {
     Joiner(TlsStream<TcpStream>, Arc<Joins>),
 }
 
+/// Completes TLS. A node that still trusts the retired CA is refused under that CA, or it would not believe the refusal.
+async fn accept_tls(shared: &Shared, stream: TcpStream) -> Result<TlsStream<TcpStream>, HandshakeError> {
+    let current = Arc::clone(&shared.listening);
+    let Some(retired) = &shared.retired else {
+        return tokio_rustls::TlsAcceptor::from(current).accept(stream).await.map_err(tls::trouble);
+    };
+    let start = tokio_rustls::LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream);
+    let start = start.await.map_err(tls::trouble)?;
+    let is_outdated = tls::expects_other_ca(&start.client_hello(), &shared.own.identity);
+    let config = if is_outdated { Arc::clone(retired) } else { current };
+    let stream = start.into_stream(config).await.map_err(tls::trouble)?;
+    if !is_outdated {
+        return Ok(stream);
+    }
+    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
+    Err(shared.own.dismiss(stream, certificate, &shared.table).await)
+}
+
 async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError> {
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&shared.listening));
-    let stream = acceptor.accept(stream).await.map_err(tls::trouble)?;
+    let stream = Box::pin(accept_tls(shared, stream)).await?;
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() == Some(tls::JOIN) {
         let joins = shared.joins.clone().ok_or_else(|| {

@@ -113,6 +113,7 @@ impl World {
         let heard = Arc::new(Heard::default());
         let sessions = Sessions::start(Start {
             agreed: Agreed::not_yet(),
+            expelled: Vec::new(),
             identity: Arc::new(self.identity(node)),
             incarnation,
             listener,

@@ -73,10 +73,21 @@ pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(Shows::of(identity)?));
-    config.alpn_protocols = vec![SESSION.to_vec()];
+    config.alpn_protocols = vec![SESSION.to_vec(), ca_tag(identity)];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
     Ok(Arc::new(config))
+}
+
+/// An ALPN entry that is never selected. It tells the listener which CA the dialler trusts.
+fn ca_tag(identity: &Identity) -> Vec<u8> {
+    format!("outlast-ca-{:.16}", hex::encode(identity.fingerprint().0)).into_bytes()
+}
+
+/// Whether a dialler wants a session but does not announce this node's CA.
+pub(super) fn expects_other_ca(hello: &ClientHello<'_>, identity: &Identity) -> bool {
+    let offers = |name: &[u8]| hello.alpn().is_some_and(|mut all| all.any(|it| it == name));
+    offers(SESSION) && !offers(&ca_tag(identity))
 }
 
 /// What a dialler does who wants to be carried.
