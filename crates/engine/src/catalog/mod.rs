@@ -22,6 +22,7 @@ mod nodes;
 pub mod placement;
 mod plan;
 pub mod recovery;
+pub mod refound;
 mod replicas;
 mod requests;
 pub(crate) mod rows;
