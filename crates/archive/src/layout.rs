@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! catalogs/<cluster>-<audit number>                 CatalogSnapshot
+//! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery left behind
+//! recoveries/<cluster id>                           ClusterRecovery
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
@@ -19,7 +21,7 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
 
-use crate::objects::{CatalogSnapshot, Claim, Descriptor, Head, Verification};
+use crate::objects::{CatalogSnapshot, Claim, ClusterRecovery, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
 /// Catalog snapshots that are kept per cluster.
@@ -124,6 +126,27 @@ impl Bucket {
             self.store.delete(&format!("catalogs/{}", old.name)).await?;
         }
         Ok(())
+    }
+
+    /// The latest offline recovery of a cluster.
+    pub async fn recovery(&self, cluster: &str) -> Result<Option<ClusterRecovery>, Error> {
+        self.find(&format!("recoveries/{cluster}")).await
+    }
+
+    /// Records a recovery. Snapshots of the lost catalog that would outrank the recovered one's are moved aside first.
+    pub async fn record_recovery(&self, cluster: &str, recovery: &ClusterRecovery) -> Result<(), Error> {
+        for Listed { name, .. } in self.list("catalogs").await? {
+            let own = name.split_once('-').filter(|(id, _)| *id == recovery.backup_cluster);
+            let path = format!("catalogs/{name}");
+            if let Some(number) = own.and_then(|(_, it)| parse_index(it)).filter(|it| *it > recovery.audit_number)
+                && let Some(snapshot) = self.find::<CatalogSnapshot>(&path).await?
+                && Timestamp::from(snapshot.at) < Timestamp::from(recovery.at)
+            {
+                self.put(&format!("lost-catalogs/{}-{number:020}", recovery.plan), &snapshot).await?;
+                self.store.delete(&path).await?;
+            }
+        }
+        self.put(&format!("recoveries/{cluster}"), recovery).await
     }
 
     /// The newest catalog snapshot of each cluster, or of `only` that one.

@@ -171,3 +171,36 @@ pub struct Claim {
     #[prost(message, required, tag = "2")]
     pub at: Moment,
 }
+
+/// Records that a cluster's catalog was recovered offline, so that the nodes declared dead stop if they return.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ClusterRecovery {
+    /// The plan's id.
+    #[prost(string, tag = "1")]
+    pub plan: String,
+    /// The catalog's new lineage.
+    #[prost(uint64, tag = "2")]
+    pub lineage: u64,
+    /// When the plan was made.
+    #[prost(message, required, tag = "3")]
+    pub at: Moment,
+    /// The ids of the nodes that continue.
+    #[prost(uint64, repeated, tag = "4")]
+    pub survivors: Vec<u64>,
+    /// Nodes with higher ids joined after the recovery.
+    #[prost(uint64, tag = "5")]
+    pub last_node: u64,
+    /// The id under which the cluster stores catalog snapshots; empty if it stores none.
+    #[prost(string, tag = "6")]
+    pub backup_cluster: String,
+    /// The last audit event of the recovered catalog.
+    #[prost(uint64, tag = "7")]
+    pub audit_number: u64,
+}
+
+impl ClusterRecovery {
+    /// Whether the cluster continued without this node.
+    pub fn expels(&self, node: u64) -> bool {
+        node <= self.last_node && !self.survivors.contains(&node)
+    }
+}

@@ -22,6 +22,10 @@ pub enum Verdict {
 
 /// Compares two layouts. The node must have received `previous` before it requested `now`.
 pub fn check(now: &Layout, previous: &Layout) -> Verdict {
+    // Only `cluster recover apply` moves a node to another catalog lineage, after saving what that catalog lacks.
+    if seeds(now).zip(seeds(previous)).is_some_and(|(now, previous)| now.founded != previous.founded) {
+        return Verdict::RolledBack;
+    }
     let seeds_version = |layout| seeds(layout).map(|seeds| seeds.version);
     if now.charter.version < previous.charter.version || seeds_version(now) < seeds_version(previous) {
         return Verdict::RolledBack;

@@ -17,6 +17,7 @@ mod layering_tests;
 pub mod lists;
 pub mod node;
 pub mod observe;
+pub mod offline;
 pub mod partition;
 pub mod peers;
 pub mod recovery;

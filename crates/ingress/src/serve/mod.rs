@@ -103,6 +103,8 @@ impl Server {
         let backup = BackupService::new(Arc::clone(&node));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
+        let stopped = reached(phase.subscribe(), Phase::Stopped);
+        listeners.spawn(server::offline::announce::run(Arc::clone(&backup), stopped));
         listeners.spawn(watchdog::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {

@@ -20,6 +20,7 @@ use server::peers::identity::{bootstrap, ca_rotation, clients, tokens};
 use crate::cli::{Global, duration};
 use crate::client::Client;
 use crate::commands::apply::Apply;
+use crate::commands::cluster_recover::Recover;
 use crate::commands::config::Directory;
 use crate::commands::restore::RestoreCluster;
 use crate::commands::{ask, doctor, plan};
@@ -47,6 +48,9 @@ pub(crate) enum Cluster {
     Apply(Apply),
     /// Restore the task hubs and settings of a lost cluster into this new, empty one
     Restore(RestoreCluster),
+    /// Recover from the permanent loss of most nodes, using the data directories of the stopped survivors
+    #[command(subcommand)]
+    Recover(Recover),
     /// Allow direct changes to the task hubs and nodes of a locked cluster, in an emergency
     BreakLock {
         /// Reason to record in the audit log
@@ -152,6 +156,7 @@ impl Cluster {
             Self::Certificate(certificate) => certificate.run(global),
             Self::CreateCa(new) => new.run(global),
             Self::InstallCa(take) => take.run(global),
+            Self::Recover(recover) => recover.run(global),
             Self::Plan => ask(plan::run(global)),
             Self::Restore(restore) => ask(restore.run(global)),
             Self::Apply(apply) => ask(apply.run(global)),

@@ -45,7 +45,7 @@ pub(crate) struct Directory {
     data: Option<PathBuf>,
     /// Configuration file of the node
     #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 }
 
 impl Directory {

@@ -7,6 +7,7 @@ mod apply;
 pub(crate) mod backup;
 mod batch;
 pub(crate) mod cluster;
+mod cluster_recover;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod consent;
@@ -74,14 +75,14 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
 
 /// Whether a command can change local state without calling a server.
 fn works_here(command: &Command) -> bool {
-    use cluster::Cluster::{Certificate, CreateCa, Init, InstallCa, Token};
+    use cluster::Cluster::{Certificate, CreateCa, Init, InstallCa, Recover, Token};
     matches!(
         command,
         Command::Dev(_)
             | Command::Serve(_)
             | Command::Demo(_)
             | Command::Doctor(_)
-            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_))
+            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_) | Recover(_))
     )
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 pub(in crate::node) use control::replicas::{ReplicaSpec, place_of};
 pub(in crate::node) use engine::catalog::CATALOG;
 use engine::catalog::backup::Origin;
+use engine::catalog::recovery::Founded;
 use engine::catalog::{HubView, Mode, Placed};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::partition::effect::Durability;
@@ -74,7 +75,11 @@ impl Node {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let known = recovered.keys().find(|key| place_of(**key).0 == CATALOG);
         match known {
-            Some(key) => Some(ReplicaSpec { replica: ReplicaId(key.replica), ..ReplicaSpec::first() }),
+            Some(key) => {
+                // The log exists, so the founding index is not needed.
+                let founded = (key.lineage > 1).then_some(Founded { lineage: key.lineage, index: 0 });
+                Some(ReplicaSpec { replica: ReplicaId(key.replica), founded, ..ReplicaSpec::first() })
+            }
             None if self.hearing.is_broken(CATALOG, PartitionId(0)) => None,
             None => (self.gateway().me() == FIRST_NODE && self.place.founds).then(ReplicaSpec::first),
         }

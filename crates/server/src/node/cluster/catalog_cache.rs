@@ -19,12 +19,16 @@ use crate::observe::codes;
 use crate::partition::messages::QueryResult;
 use crate::peers::calls;
 
+/// The layout cache, relative to the data directory.
+pub(crate) const LAYOUT_FILE: &str = "cluster/catalog";
+/// The credentials cache, likewise.
+pub(crate) const CREDENTIALS_FILE: &str = "cluster/credentials";
 /// A larger file is treated as corrupt.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// The format of both the layout cache and the credentials cache.
 #[derive(Clone, PartialEq, prost::Message)]
-struct CacheFile {
+pub(crate) struct CacheFile {
     /// Encoded catalog query results: nodes, hubs and placements, or credentials.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     answers: Vec<Bytes>,
@@ -33,7 +37,7 @@ struct CacheFile {
     heard_at: u64,
     /// BLAKE3 of `answers`.
     #[prost(bytes = "vec", tag = "3")]
-    hash: Vec<u8>,
+    pub(crate) hash: Vec<u8>,
 }
 
 fn hash(answers: &[Bytes]) -> Vec<u8> {
@@ -45,7 +49,7 @@ fn hash(answers: &[Bytes]) -> Vec<u8> {
 }
 
 impl CacheFile {
-    fn of(layout: &Layout) -> Self {
+    pub(crate) fn of(layout: &Layout) -> Self {
         let said = [
             QueryResult::Nodes(layout.charter, layout.nodes.clone()),
             QueryResult::Hubs(layout.hubs.clone()),
@@ -54,7 +58,7 @@ impl CacheFile {
         Self::of_answers(said, layout.heard_at)
     }
 
-    fn of_answers(said: impl IntoIterator<Item = QueryResult>, heard_at: Duration) -> Self {
+    pub(crate) fn of_answers(said: impl IntoIterator<Item = QueryResult>, heard_at: Duration) -> Self {
         let answers: Vec<Bytes> = said.into_iter().map(|answer| calls::answer(&Ok(answer))).collect();
         let heard_at = u64::try_from(heard_at.as_millis()).unwrap_or(u64::MAX);
         Self { hash: hash(&answers), answers, heard_at }
@@ -69,10 +73,22 @@ impl CacheFile {
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         file.read_at(&mut bytes, 0)?;
-        Ok(Self::decode(&bytes[..]).ok().filter(|kept| kept.hash == hash(&kept.answers)))
+        Ok(Self::verified(&bytes))
     }
 
-    fn layout(self) -> Option<Layout> {
+    pub(crate) fn verified(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).ok().filter(|kept| kept.hash == hash(&kept.answers))
+    }
+
+    /// The cached credentials, and when they were read.
+    pub(crate) fn credentials(mut self) -> Option<(Duration, Vec<CredentialView>)> {
+        match calls::read_answer(self.answers.pop()?).ok()?.ok()? {
+            QueryResult::Credentials(credentials) => Some((Duration::from_millis(self.heard_at), credentials)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn layout(self) -> Option<Layout> {
         let heard_at = Duration::from_millis(self.heard_at);
         let mut layout = Layout { heard_at, is_kept: true, ..Layout::default() };
         for answer in self.answers {
@@ -89,7 +105,7 @@ impl CacheFile {
 
 /// Replaces a file atomically and durably. Only its owner can read it, because the layout contains the keys that sign
 /// work items.
-pub(super) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     let new = path.with_extension("new");
     disk.create_dir_all(dir)?;
@@ -136,7 +152,7 @@ impl OnDisk {
 
 impl Node {
     fn kept_path(&self) -> PathBuf {
-        self.config.node.data_dir.join("cluster/catalog")
+        self.config.node.data_dir.join(LAYOUT_FILE)
     }
 
     /// Writes the layout to disk if it has changed.
@@ -177,7 +193,7 @@ impl Node {
     }
 
     fn credentials_path(&self) -> PathBuf {
-        self.config.node.data_dir.join("cluster/credentials")
+        self.config.node.data_dir.join(CREDENTIALS_FILE)
     }
 
     /// Caches the credentials, which contain only hashes of secrets. A single-node deployment needs no cache.
@@ -203,10 +219,7 @@ impl Node {
         drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
         let kept =
             tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
-        match calls::read_answer(kept.ok()??.answers.pop()?).ok()?.ok()? {
-            QueryResult::Credentials(credentials) => Some(credentials),
-            _ => None,
-        }
+        Some(kept.ok()??.credentials()?.1)
     }
 }
 

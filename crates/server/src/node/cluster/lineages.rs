@@ -22,7 +22,7 @@ use crate::transport::links::Lane;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LineageStore {
     /// The groups that have started a new lineage.
-    pub(super) lineages: Lineages,
+    pub(crate) lineages: Lineages,
     /// The longest node lease ever granted; zero if none.
     pub(super) longest: Duration,
 }

@@ -9,7 +9,7 @@
 //! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
-mod catalog_cache;
+pub(crate) mod catalog_cache;
 pub mod corrupt_replicas;
 mod disk_space;
 mod duplicates;
