@@ -138,7 +138,8 @@ impl Bucket {
         for Listed { name, .. } in self.list("catalogs").await? {
             let own = name.split_once('-').filter(|(id, _)| *id == recovery.backup_cluster);
             let path = format!("catalogs/{name}");
-            if let Some(number) = own.and_then(|(_, it)| parse_index(it)).filter(|it| *it > recovery.audit_number)
+            if let Some(number) =
+                own.and_then(|(_, it)| parse_index(it)).filter(|it| *it > recovery.audit_number)
                 && let Some(snapshot) = self.find::<CatalogSnapshot>(&path).await?
                 && Timestamp::from(snapshot.at) < Timestamp::from(recovery.at)
             {

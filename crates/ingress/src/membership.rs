@@ -223,7 +223,10 @@ async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files:
         tracing::warn!(code = why.code.id, %why, "failed to persist this node's removal");
     }
     sessions.stop().await;
-    tracing::error!(code = codes::PEER_REMOVED.id, "this node was removed from the cluster and has stopped serving");
+    tracing::error!(
+        code = codes::PEER_REMOVED.id,
+        "this node was removed from the cluster and has stopped serving"
+    );
     std::future::pending().await
 }
 

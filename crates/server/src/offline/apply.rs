@@ -50,9 +50,13 @@ pub fn check(disk: &Arc<dyn Disk>, path: &Path, plan: &Plan) -> Result<(String, 
 
 fn progress(dir: DataDir<'_>, node: &NodeRecord, plan: &Plan) -> Result<Progress, Refusal> {
     let (NodeRecord { name, cluster, .. }, summary) = (node, &plan.summary);
-    let Some(expected) = plan.fingerprints.get(&node.node.0).filter(|_| cluster.to_string() == summary.cluster) else {
+    let Some(expected) =
+        plan.fingerprints.get(&node.node.0).filter(|_| cluster.to_string() == summary.cluster)
+    else {
         let (survivors, theirs) = (summary.survivors.join(", "), &summary.cluster);
-        let text = format!("this is {name:?} of cluster {cluster}, but the plan is for {survivors} of cluster {theirs}");
+        let text = format!(
+            "this is {name:?} of cluster {cluster}, but the plan is for {survivors} of cluster {theirs}"
+        );
         return Err(Refusal::new(&codes::RECOVERY_FILE_INVALID, text));
     };
     let unfinished = dir.read(UNFINISHED_PLAN)?.map(|bytes| Plan::decode(&bytes)).transpose()?;
@@ -79,7 +83,8 @@ pub fn apply(platform: &Platform, path: &Path, plan: &Plan, announce: &dyn Fn(&s
     let dir = DataDir { disk: &platform.disk, path };
     let (lock, node) = (dir.lock()?, member(dir)?);
     let layout = plan.layout.0.clone().layout();
-    let layout = layout.ok_or_else(|| Refusal::new(&codes::RECOVERY_FILE_INVALID, "the plan has no layout"))?;
+    let layout =
+        layout.ok_or_else(|| Refusal::new(&codes::RECOVERY_FILE_INVALID, "the plan has no layout"))?;
     let installer = Installer { dir, plan, layout, node };
     match progress(dir, &installer.node, plan)? {
         Progress::Done => return dir.remove(UNFINISHED_PLAN),
@@ -134,8 +139,10 @@ impl Installer<'_> {
 
     fn quarantine(&self, replicas: &[GroupKey]) -> Result<(), Refusal> {
         let target = self.dir.path.join(self.plan.quarantine());
-        let tables = Vec::from_iter(replicas.iter().filter(|key| self.is_retired(**key)).map(|key| tables_file(*key)));
-        let is_retired = |name: &str| tables.iter().any(|it| Path::new(it).file_stem() == Path::new(name).file_stem());
+        let tables =
+            Vec::from_iter(replicas.iter().filter(|key| self.is_retired(**key)).map(|key| tables_file(*key)));
+        let is_retired =
+            |name: &str| tables.iter().any(|it| Path::new(it).file_stem() == Path::new(name).file_stem());
         self.dir.copy("tables", &target, is_retired)?;
         self.dir.copy("log", &target, |name| name != "lock")?;
         self.dir.copy("cluster", &target, |name| !name.ends_with(".new"))
@@ -145,7 +152,9 @@ impl Installer<'_> {
     fn replace_replicas(&self, wal: &mut Wal, found: &Recovered) -> Result<(), Refusal> {
         let (disk, table) = (self.dir.disk, |key| self.dir.path.join("tables").join(tables_file(key)));
         let mut records = Vec::new();
-        for group in found.groups.keys().chain(found.quarantined.keys()).copied().filter(|it| self.is_retired(*it)) {
+        for group in
+            found.groups.keys().chain(found.quarantined.keys()).copied().filter(|it| self.is_retired(*it))
+        {
             snapshot::remove(&**disk, &table(group))?;
             records.push(Record::Destroyed { group });
         }
@@ -154,7 +163,8 @@ impl Installer<'_> {
             let writes = self.plan.catalog.0.rows().map(|(key, value)| (key, Some(value))).collect();
             let batch = Batch { writes, applied: Applied { term, index, ..Applied::default() } };
             snapshot::remove(&**disk, &table(group))?;
-            Tables::open(Arc::clone(disk), &table(group), Options::default())?.store(batch, Durability::Checkpoint)?;
+            Tables::open(Arc::clone(disk), &table(group), Options::default())?
+                .store(batch, Durability::Checkpoint)?;
             records.extend(replication::stored::founding_records(group, replication::LogId { term, index }));
         }
         if !records.is_empty() {
@@ -169,7 +179,10 @@ impl Installer<'_> {
         dir.write(CREDENTIALS_FILE, &plan.credentials.0.encode_to_vec())?;
         dir.identity().remember(&NodeRecord {
             nodes: layout.nodes.iter().map(|it| (it.id, it.address.clone())).collect(),
-            gone: (1..=layout.charter.last_node).map(NodeId).filter(|id| layout.node(*id).is_none()).collect(),
+            gone: (1..=layout.charter.last_node)
+                .map(NodeId)
+                .filter(|id| layout.node(*id).is_none())
+                .collect(),
             ..node.clone()
         })
     }

@@ -37,7 +37,8 @@ impl CatalogCopy {
     pub(super) fn new(rows: Vec<(Bytes, Bytes)>, entries: Vec<CommittedEntry>) -> Self {
         let (keys, values) = rows.into_iter().unzip();
         let commands = entries.into_iter().filter(|it| !it.data.is_empty());
-        let commands = commands.map(|it| LoggedCommand { term: it.id.term, index: it.id.index, entry: it.data });
+        let commands =
+            commands.map(|it| LoggedCommand { term: it.id.term, index: it.id.index, entry: it.data });
         Self { keys, values, commands: commands.collect() }
     }
 
@@ -57,12 +58,17 @@ pub(super) fn unusable(why: impl std::fmt::Display) -> Refusal {
 impl Catalog {
     pub(super) fn load(copy: &CatalogCopy) -> Result<Self, Refusal> {
         let mut set = WorkingSet::new();
-        copy.rows().try_for_each(|(key, value)| set.load(Key::from_bytes(key), Some(value))).map_err(unusable)?;
+        copy.rows()
+            .try_for_each(|(key, value)| set.load(Key::from_bytes(key), Some(value)))
+            .map_err(unusable)?;
         Ok(Self(set))
     }
 
     /// Runs a query or a change of the engine.
-    pub(super) fn run<T>(&mut self, step: impl Fn(&mut WorkingSet) -> Result<T, Needs>) -> Result<T, Refusal> {
+    pub(super) fn run<T>(
+        &mut self,
+        step: impl Fn(&mut WorkingSet) -> Result<T, Needs>,
+    ) -> Result<T, Refusal> {
         self.0.take_writes();
         loop {
             let needs = match step(&mut self.0) {
@@ -70,7 +76,11 @@ impl Catalog {
                 Err(needs) => needs,
             };
             needs.keys.into_iter().try_for_each(|key| self.0.load(key, None)).map_err(unusable)?;
-            needs.ranges.iter().try_for_each(|range| self.0.load_range(range, Vec::new())).map_err(unusable)?;
+            needs
+                .ranges
+                .iter()
+                .try_for_each(|range| self.0.load_range(range, Vec::new()))
+                .map_err(unusable)?;
         }
     }
 
@@ -78,7 +88,9 @@ impl Catalog {
     pub(super) fn replay(&mut self, log: &CatalogCopy, after: u64, through: u64) -> Result<(), Refusal> {
         for command in log.commands.iter().filter(|it| after < it.index && it.index <= through) {
             let entry = Entry::decode(command.entry.clone()).map_err(unusable)?;
-            self.run(|rows| catalog::try_apply(rows, LogId { term: command.term, index: command.index }, &entry))?;
+            self.run(|rows| {
+                catalog::try_apply(rows, LogId { term: command.term, index: command.index }, &entry)
+            })?;
         }
         Ok(())
     }
@@ -94,7 +106,8 @@ impl Catalog {
 
     pub(super) fn layout(&mut self) -> Result<Layout, Refusal> {
         self.run(|rows| {
-            let (nodes, hubs) = (catalog::nodes(rows, None, usize::MAX)?, catalog::list(rows, None, usize::MAX)?);
+            let (nodes, hubs) =
+                (catalog::nodes(rows, None, usize::MAX)?, catalog::list(rows, None, usize::MAX)?);
             let mut placements = catalog::placements(rows, CATALOG)?;
             for hub in &hubs {
                 placements.extend(catalog::placements_by_name(rows, hub.id, &hub.name)?);

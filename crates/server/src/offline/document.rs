@@ -50,7 +50,10 @@ pub(super) fn decode<T: DeserializeOwned>(kind: &str, bytes: &[u8]) -> Result<T,
         return Err(invalid(format!("the {kind} was edited or damaged: its checksum does not match")));
     }
     if file["edition"] != engine::catalog::EDITION {
-        return Err(invalid(format!("the {kind} is from a release with cluster version {}", file["edition"])));
+        return Err(invalid(format!(
+            "the {kind} is from a release with cluster version {}",
+            file["edition"]
+        )));
     }
     serde_json::from_value(file[kind].take()).map_err(malformed)
 }

@@ -84,14 +84,20 @@ impl DataDir<'_> {
     }
 
     /// Copies the chosen files of a folder to a folder of the same name under `target`, for the owner's eyes only.
-    pub(super) fn copy(self, folder: &str, target: &Path, is_chosen: impl Fn(&str) -> bool) -> Result<(), Refusal> {
+    pub(super) fn copy(
+        self,
+        folder: &str,
+        target: &Path,
+        is_chosen: impl Fn(&str) -> bool,
+    ) -> Result<(), Refusal> {
         let (from, to) = (self.path.join(folder), target.join(folder));
         let files: Vec<PathBuf> = match self.disk.list(&from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => listed.map_err(failed("list", &from))?,
         };
         self.disk.create_dir_all(&to).map_err(failed("create", &to))?;
-        for name in files.iter().filter_map(|file| file.file_name()?.to_str()).filter(|name| is_chosen(name)) {
+        for name in files.iter().filter_map(|file| file.file_name()?.to_str()).filter(|name| is_chosen(name))
+        {
             let source = from.join(name);
             copy_file(&**self.disk, &source, &to.join(name)).map_err(failed("quarantine", &source))?;
         }
@@ -103,7 +109,9 @@ impl DataDir<'_> {
 /// Skips directories.
 fn copy_file(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     let source = match disk.open(from, Mode::ReadWrite) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::IsADirectory | io::ErrorKind::NotFound) => return Ok(()),
+        Err(error) if matches!(error.kind(), io::ErrorKind::IsADirectory | io::ErrorKind::NotFound) => {
+            return Ok(());
+        }
         Err(_) => disk.open(from, Mode::Read)?,
         Ok(file) => file,
     };

@@ -143,7 +143,11 @@ impl Report {
 }
 
 /// Inspects a stopped node. `progress` receives the number of replicas read so far, and their total.
-pub fn inspect(disk: &Arc<dyn Disk>, path: &Path, progress: &dyn Fn(usize, usize)) -> Result<Report, Refusal> {
+pub fn inspect(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    progress: &dyn Fn(usize, usize),
+) -> Result<Report, Refusal> {
     let dir = DataDir { disk, path };
     let _lock = dir.lock()?;
     inspect_locked(dir, progress)
@@ -155,7 +159,10 @@ pub(super) fn member(dir: DataDir<'_>) -> Result<NodeRecord, Refusal> {
 }
 
 /// Opens the WAL and salvages it, as the start of a cluster node does.
-pub(super) fn open_wal(dir: DataDir<'_>, options: storage::log::Options) -> Result<(Wal, Recovered), Refusal> {
+pub(super) fn open_wal(
+    dir: DataDir<'_>,
+    options: storage::log::Options,
+) -> Result<(Wal, Recovered), Refusal> {
     let log = dir.path.join("log");
     storage::log::check_edition(&**dir.disk, &log, EDITION)?;
     let (mut wal, mut found) = Wal::open(Arc::clone(dir.disk), &log, options)?;
@@ -211,10 +218,11 @@ fn read_replica(
 ) -> Result<Replica, Refusal> {
     let ((hub, partition), path) = (place_of(key), dir.path.join("tables").join(tables_file(key)));
     let compacted = log.as_ref().map_or(0, |log| replication::Group::compacted(log).index);
-    let table = snapshot::open(Arc::clone(dir.disk), &path, compacted, Options::default()).and_then(|tables| {
-        let rows = if hub == CATALOG { tables.scan(&[], &[u8::MAX], usize::MAX)? } else { Vec::new() };
-        Ok((tables.applied()?, rows))
-    });
+    let table =
+        snapshot::open(Arc::clone(dir.disk), &path, compacted, Options::default()).and_then(|tables| {
+            let rows = if hub == CATALOG { tables.scan(&[], &[u8::MAX], usize::MAX)? } else { Vec::new() };
+            Ok((tables.applied()?, rows))
+        });
     let ((applied, rows), table_damage) = match table {
         Ok(table) => (table, None),
         Err(error) if error.is_damage() => (Default::default(), Some(error.to_string())),
@@ -226,9 +234,13 @@ fn read_replica(
     });
     let has_log = log.is_ok();
     let (mut evidence, entries) = log.unwrap_or_else(|damage| {
-        let (applied, condition) = (Position { term: applied.term, index: applied.index }, Condition::LogDamaged.into());
+        let (applied, condition) =
+            (Position { term: applied.term, index: applied.index }, Condition::LogDamaged.into());
         let GroupKey { replica, lineage, .. } = key;
-        (Evidence { node: node.0, replica, lineage, applied, condition, damage, ..Evidence::default() }, Vec::new())
+        (
+            Evidence { node: node.0, replica, lineage, applied, condition, damage, ..Evidence::default() },
+            Vec::new(),
+        )
     });
     if let Some(damage) = table_damage {
         evidence.set_condition(if has_log { Condition::RowsDamaged } else { Condition::Unusable });
@@ -238,13 +250,26 @@ fn read_replica(
         true => (None, CatalogCopy::new(rows, entries)),
         false => (latest_lease(dir.disk, &path, &entries), CatalogCopy::default()),
     };
-    Ok(Replica { hub: hub.0, partition: partition.0, evidence: Binary(evidence), lease, catalog: Binary(catalog) })
+    Ok(Replica {
+        hub: hub.0,
+        partition: partition.0,
+        evidence: Binary(evidence),
+        lease,
+        catalog: Binary(catalog),
+    })
 }
 
-fn latest_lease(disk: &Arc<dyn Disk>, table: &Path, entries: &[CommittedEntry]) -> Option<(u64, String, String)> {
-    let stored = StagedTable::open(disk, table).and_then(|mut table| table.view(engine::partition::view::meta));
+fn latest_lease(
+    disk: &Arc<dyn Disk>,
+    table: &Path,
+    entries: &[CommittedEntry],
+) -> Option<(u64, String, String)> {
+    let stored =
+        StagedTable::open(disk, table).and_then(|mut table| table.view(engine::partition::view::meta));
     let logged = entries.iter().filter_map(|entry| {
-        let Command::RaiseEpoch(raise) = Entry::decode(entry.data.clone()).ok()?.command? else { return None };
+        let Command::RaiseEpoch(raise) = Entry::decode(entry.data.clone()).ok()?.command? else {
+            return None;
+        };
         Some((raise.lease, raise.owner, raise.app))
     });
     logged.chain(stored.ok().map(|meta| (meta.epoch.lease.0, meta.owner, meta.app))).max()

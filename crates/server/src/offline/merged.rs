@@ -37,29 +37,37 @@ fn lineage_of(layout: &Layout) -> Lineage {
 
 impl Merged {
     pub(super) fn of(reports: &[Report]) -> Result<(Catalog, Self), Refusal> {
-        let (mut layouts, evidence) = (Vec::from_iter(reports.iter().filter_map(Report::layout)), evidence(reports, GROUP));
+        let (mut layouts, evidence) =
+            (Vec::from_iter(reports.iter().filter_map(Report::layout)), evidence(reports, GROUP));
         let lineages = evidence.iter().map(|it| Lineage(it.lineage)).chain(layouts.iter().map(lineage_of));
         let lineage = lineages.max().unwrap_or(Lineage(1));
         layouts.retain(|it| lineage_of(it) == lineage);
         let survivors = Survivors::new(lineage, &evidence, None);
         let (mut catalog, selected) = match survivors.assume_sealed().decide() {
-            Ok(decision) => (replay(reports, &decision)?, Some(Selection::new(&decision, &evidence, NodeId(0)))),
+            Ok(decision) => {
+                (replay(reports, &decision)?, Some(Selection::new(&decision, &evidence, NodeId(0))))
+            }
             Err(recovery::Refusal::NoData) if !layouts.is_empty() => (Catalog::default(), None),
             Err(why) => return Err(unusable(why)),
         };
         let mut stored = StoredReplicas::new();
         for replica in reports.iter().flat_map(|it| &it.replicas) {
-            let view = ReplicaView { replica: replica.evidence.0.replica, node: NodeId(replica.evidence.0.node) };
+            let view =
+                ReplicaView { replica: replica.evidence.0.replica, node: NodeId(replica.evidence.0.node) };
             stored.entry(replica.group()).or_default().push(view);
         }
         let fences = fences(reports, layouts.iter().chain([&catalog.layout()?]));
-        let caches = Vec::from_iter(layouts.iter().map(|Layout { charter, nodes, hubs, placements, .. }| {
-            CachedLayout { settings: *charter, nodes, hubs, placements }
-        }));
+        let caches =
+            Vec::from_iter(layouts.iter().map(|Layout { charter, nodes, hubs, placements, .. }| {
+                CachedLayout { settings: *charter, nodes, hubs, placements }
+            }));
         let mut changes = catalog.run(|rows| refound::merge(rows, &caches, &stored))?;
         let credentials = reports.iter().filter_map(|it| it.credentials.clone()?.0.credentials());
         if let Some((heard_at, cached)) = credentials.max_by_key(|(heard_at, _)| *heard_at) {
-            changes.extend(catalog.run(|rows| refound::merge_credentials(rows, &cached, Timestamp::ZERO.plus(heard_at)))?);
+            changes.extend(
+                catalog
+                    .run(|rows| refound::merge_credentials(rows, &cached, Timestamp::ZERO.plus(heard_at)))?,
+            );
         }
         let layout = catalog.layout()?;
         let seeds = layout.placement(GROUP.0, GROUP.1).map_or(&[][..], |it| &it.replicas);
@@ -71,11 +79,17 @@ impl Merged {
     pub(super) fn outcome(&self, reports: &[Report]) -> GroupOutcome {
         let (group, data_loss) = ("catalog".to_owned(), Loss::Certain.to_string());
         let Some(selected) = &self.selected else {
-            let reason = "no usable replica survived, so the audit log and the lease policies are lost".to_owned();
+            let reason =
+                "no usable replica survived, so the audit log and the lease policies are lost".to_owned();
             return GroupOutcome { group, source: "cache".to_owned(), last_index: None, data_loss, reason };
         };
-        let (chosen, reason) = (outcome(group, selected, reports), "the replica lacks changes that a survivor has cached");
-        if self.changes.is_empty() { chosen } else { GroupOutcome { data_loss, reason: reason.to_owned(), ..chosen } }
+        let (chosen, reason) =
+            (outcome(group, selected, reports), "the replica lacks changes that a survivor has cached");
+        if self.changes.is_empty() {
+            chosen
+        } else {
+            GroupOutcome { data_loss, reason: reason.to_owned(), ..chosen }
+        }
     }
 }
 

@@ -52,7 +52,8 @@ impl JobPlanner<'_> {
     pub(super) fn job(&self, hub: &HubView) -> Result<Option<RecoveryJob>, Refusal> {
         let earlier = || self.earlier.iter().filter(|job| job.hub == hub.id.0);
         let fenced = self.fences.iter().filter(|((of, _), _)| *of == hub.id).map(|(_, lineage)| lineage.0);
-        let (mut highest, mut partitions) = (earlier().map(|job| job.lineage).chain(fenced).max(), Vec::new());
+        let (mut highest, mut partitions) =
+            (earlier().map(|job| job.lineage).chain(fenced).max(), Vec::new());
         for placement in self.layout.placements.iter().filter(|it| it.hub == hub.id) {
             let (group, number) = ((hub.id, placement.partition), placement.partition.0);
             let (lineage, replicas) = (placement.lineage(hub.lineage()), evidence(self.reports, group));
@@ -69,7 +70,9 @@ impl JobPlanner<'_> {
             }
             let selected = match survivors.assume_sealed().decide() {
                 Ok(decision) => Selection::new(&decision, &replicas, self.founder),
-                Err(why @ (recovery::Refusal::OnlyWitness | recovery::Refusal::NoData)) if hub.backup.is_enabled() => {
+                Err(why @ (recovery::Refusal::OnlyWitness | recovery::Refusal::NoData))
+                    if hub.backup.is_enabled() =>
+                {
                     let (founder, loss, reason) = (self.founder.0, Loss::Possible.into(), why.to_string());
                     Selection { founder, from_archive: true, loss, reason, ..Selection::default() }
                 }

@@ -49,17 +49,30 @@ pub fn plan(reports: &[Report], request: &Request, platform: &Platform) -> Resul
     let (mut catalog, old) = Merged::of(reports)?;
     if old.has_quorum {
         let names = Vec::from_iter(reports.iter().map(|it| it.name.as_str())).join(", ");
-        return Err(Refusal::new(&codes::CLUSTER_HAS_QUORUM, format!("the catalog still has a quorum on {names}")));
+        return Err(Refusal::new(
+            &codes::CLUSTER_HAS_QUORUM,
+            format!("the catalog still has a quorum on {names}"),
+        ));
     }
     let dead = roster::dead(&old.layout, reports, &request.dead)?;
-    if let Some(name) = request.abandon.iter().find(|name| old.layout.hubs.iter().all(|hub| hub.name != **name)) {
-        return Err(Refusal::new(&codes::PARAMETER_INVALID, format!("cannot abandon {name:?}: no such task hub")));
+    if let Some(name) =
+        request.abandon.iter().find(|name| old.layout.hubs.iter().all(|hub| hub.name != **name))
+    {
+        return Err(Refusal::new(
+            &codes::PARAMETER_INVALID,
+            format!("cannot abandon {name:?}: no such task hub"),
+        ));
     }
-    let candidates = reports.iter().filter_map(|it| old.layout.node(NodeId(it.node))).filter(|it| !it.witness);
+    let candidates =
+        reports.iter().filter_map(|it| old.layout.node(NodeId(it.node))).filter(|it| !it.witness);
     let is_chosen = |node: &NodeView| old.selected.as_ref().is_some_and(|it| it.founder == node.id.0);
-    let founder = candidates.max_by_key(|it| (it.state == NodeState::Active, is_chosen(it))).ok_or_else(|| {
-        Refusal::new(&codes::SURVIVORS_INSUFFICIENT, "only a witness survives, and a witness stores no task hub data")
-    })?;
+    let founder =
+        candidates.max_by_key(|it| (it.state == NodeState::Active, is_chosen(it))).ok_or_else(|| {
+            Refusal::new(
+                &codes::SURVIVORS_INSUFFICIENT,
+                "only a witness survives, and a witness stores no task hub data",
+            )
+        })?;
     let (id, now) = (format!("{:016x}", platform.entropy.next_u64()), platform.clock.wall());
     let planner = Planner { id, now, cluster, reports, request, old: &old, dead, founder };
     let jobs = planner.jobs(&mut catalog)?;
@@ -111,7 +124,8 @@ impl Planner<'_> {
             ..RecoveryJob::default()
         };
         let Merged { layout, fences, .. } = self.old;
-        let planner = JobPlanner { reports: self.reports, layout, fences, earlier, founder: self.founder.id, template };
+        let planner =
+            JobPlanner { reports: self.reports, layout, fences, earlier, founder: self.founder.id, template };
         let hubs = layout.hubs.iter().filter(|hub| !self.request.abandon.contains(&hub.name));
         hubs.filter_map(|hub| planner.job(hub).transpose()).collect()
     }
@@ -137,13 +151,19 @@ impl Planner<'_> {
         };
         catalog.run(|rows| refound::found(rows, &refounding))?;
         let event = |verb: &str, on: &str, detail: &str| {
-            let (verb, on, detail) = (verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
+            let (verb, on, detail) =
+                (verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
             Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail })
         };
-        let detail = format!(" lineage {} on {} dead {}", self.lineage(), self.founder.name, self.dead_names().join(","));
+        let detail = format!(
+            " lineage {} on {} dead {}",
+            self.lineage(),
+            self.founder.name,
+            self.dead_names().join(",")
+        );
         let commands = std::iter::once(event("recover-cluster", "cluster", &detail))
             .chain(self.request.abandon.iter().map(|hub| event("abandon-hub", hub, "")))
-            .chain(jobs.iter().cloned().map(Command::BeginRecovery));
+            .chain(jobs.iter().cloned().map(Box::new).map(Command::BeginRecovery));
         for command in commands {
             catalog.execute(position, Timestamp::ZERO.plus(self.now), audited(BY, command))?;
         }
@@ -153,9 +173,12 @@ impl Planner<'_> {
     fn finish(&self, mut catalog: Catalog, jobs: &[RecoveryJob], position: LogId) -> Result<Plan, Refusal> {
         let layout = Layout { heard_at: self.now, ..catalog.layout()? };
         let partitions = jobs.iter().flat_map(|job| job.partitions.iter().map(move |part| (job, part)));
-        let recovered = partitions.clone().map(|(job, it)| (job.hub, it.partition)).chain([(CATALOG.0, 0)]).collect();
-        let outcomes = partitions.map(|(job, it)| outcome(format!("{}/{}", job.name, it.partition), &it.selected, self.reports));
-        let is_live = |job: &&RecoveryJob| layout.hubs.iter().any(|hub| hub.id.0 == job.hub && hub.deleted.is_none());
+        let recovered =
+            partitions.clone().map(|(job, it)| (job.hub, it.partition)).chain([(CATALOG.0, 0)]).collect();
+        let outcomes = partitions
+            .map(|(job, it)| outcome(format!("{}/{}", job.name, it.partition), &it.selected, self.reports));
+        let is_live =
+            |job: &&RecoveryJob| layout.hubs.iter().any(|hub| hub.id.0 == job.hub && hub.deleted.is_none());
         let undecided = jobs.iter().filter(is_live).filter(|job| job.loss() != Loss::Impossible);
         let summary = Summary {
             id: self.id.clone(),
@@ -198,28 +221,68 @@ impl Planner<'_> {
         let (edition, founder) = (self.old.layout.charter.edition(), &self.founder.name);
         let mut warnings = Vec::new();
         let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
-        warn(!self.dead.is_empty(), "the dead nodes must never run again: together they could accept writes that this cluster never sees");
-        warn(true, "the latest admin changes may be lost, including revocations: review `outlast credential list` afterwards");
-        warn(edition < EDITION, &format!("the cluster version rises from {edition} to {EDITION}, which ends rollback to the previous release"));
-        warn(self.replaces_ca(), &format!("the survivors have no usable CA key: they get a new CA, whose key stays on {founder}, and all join tokens end"));
-        warn(jobs.iter().any(|job| job.loss() != Loss::Impossible), "partitions with possible or certain data loss stay frozen until `outlast recovery decide`");
-        warn(!jobs.is_empty(), match self.request.accept_single_copy {
-            true => "recovered partitions accept writes on a single copy until they are replicated again",
-            false => "recovered partitions stay frozen until they have their minimum of replicas: join new nodes, or plan with --accept-single-copy",
-        });
-        warn(new.hubs.iter().any(|hub| hub.backup.is_enabled()), "a record in the backup store will stop the dead nodes, so never rehearse with access to that store");
+        warn(
+            !self.dead.is_empty(),
+            "the dead nodes must never run again: together they could accept writes that this cluster never sees",
+        );
+        warn(
+            true,
+            "the latest admin changes may be lost, including revocations: review `outlast credential list` afterwards",
+        );
+        warn(
+            edition < EDITION,
+            &format!(
+                "the cluster version rises from {edition} to {EDITION}, which ends rollback to the previous release"
+            ),
+        );
+        warn(
+            self.replaces_ca(),
+            &format!(
+                "the survivors have no usable CA key: they get a new CA, whose key stays on {founder}, and all join tokens end"
+            ),
+        );
+        warn(
+            jobs.iter().any(|job| job.loss() != Loss::Impossible),
+            "partitions with possible or certain data loss stay frozen until `outlast recovery decide`",
+        );
+        warn(
+            !jobs.is_empty(),
+            match self.request.accept_single_copy {
+                true => "recovered partitions accept writes on a single copy until they are replicated again",
+                false => {
+                    "recovered partitions stay frozen until they have their minimum of replicas: join new nodes, or plan with --accept-single-copy"
+                }
+            },
+        );
+        warn(
+            new.hubs.iter().any(|hub| hub.backup.is_enabled()),
+            "a record in the backup store will stop the dead nodes, so never rehearse with access to that store",
+        );
         for hub in new.hubs.iter().filter(|hub| hub.deleted.is_none()) {
             let Some(lease) = leases.iter().find(|it| it.hub == hub.id.0) else { continue };
             let is_stranded = !lease.policy.fails_over(Timestamp::ZERO.plus(self.now))
                 && new.nodes.iter().all(|node| node.witness || node.site != lease.owner);
-            warn(is_stranded, &format!("task hub {:?} stays owned by the lost site {:?} until you move it with `outlast lease handover`", hub.name, lease.owner));
+            warn(
+                is_stranded,
+                &format!(
+                    "task hub {:?} stays owned by the lost site {:?} until you move it with `outlast lease handover`",
+                    hub.name, lease.owner
+                ),
+            );
         }
-        let stored: BTreeSet<_> = self.old.stored.keys().map(|(hub, _)| *hub).filter(|hub| *hub != CATALOG).collect();
+        let stored: BTreeSet<_> =
+            self.old.stored.keys().map(|(hub, _)| *hub).filter(|hub| *hub != CATALOG).collect();
         for id in stored.into_iter().filter(|id| self.old.layout.hubs.iter().all(|hub| hub.id != *id)) {
-            warn(true, &format!("no survivor knows the task hub with id {id}; its replicas move to the quarantine"));
+            warn(
+                true,
+                &format!("no survivor knows the task hub with id {id}; its replicas move to the quarantine"),
+            );
         }
         for name in &self.request.abandon {
-            warn(true, &format!("task hub {name:?} is removed; its surviving replicas move to the quarantine"));
+            warn(
+                true,
+                &format!("task hub {name:?} is removed; its surviving replicas move to the quarantine"),
+            );
         }
         warnings
     }

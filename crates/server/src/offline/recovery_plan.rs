@@ -112,14 +112,21 @@ impl Plan {
     pub async fn check_dead(&self, connector: &Connector, clock: &Arc<dyn Clock>) -> Result<(), Refusal> {
         let pairs = self.summary.dead.iter().flat_map(|dead| self.old_cas.iter().map(move |ca| (dead, ca)));
         let probes = pairs.map(|(dead, ca)| async move {
-            let trust = (ClusterId::parse(&self.summary.cluster)?, Fingerprint(hex::decode(ca).ok()?.try_into().ok()?));
-            let is_running = probe::is_running(trust, (NodeId(dead.node), &dead.address), connector, Arc::clone(clock));
+            let trust = (
+                ClusterId::parse(&self.summary.cluster)?,
+                Fingerprint(hex::decode(ca).ok()?.try_into().ok()?),
+            );
+            let is_running =
+                probe::is_running(trust, (NodeId(dead.node), &dead.address), connector, Arc::clone(clock));
             is_running.await.then(|| format!("{:?} at {}", dead.name, dead.address))
         });
         let running = Vec::from_iter(futures_util::future::join_all(probes).await.into_iter().flatten());
         if running.is_empty() {
             return Ok(());
         }
-        Err(Refusal::new(&codes::DEAD_NODE_RUNNING, format!("declared dead, but running: {}", running.join(", "))))
+        Err(Refusal::new(
+            &codes::DEAD_NODE_RUNNING,
+            format!("declared dead, but running: {}", running.join(", ")),
+        ))
     }
 }

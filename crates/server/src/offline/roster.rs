@@ -30,7 +30,11 @@ pub(super) fn cluster(reports: &[Report]) -> Result<ClusterId, Refusal> {
 }
 
 /// Resolves the `declared` names, which must be exactly the nodes without a report.
-pub(super) fn dead(layout: &Layout, reports: &[Report], declared: &[String]) -> Result<Vec<DeadNode>, Refusal> {
+pub(super) fn dead(
+    layout: &Layout,
+    reports: &[Report],
+    declared: &[String],
+) -> Result<Vec<DeadNode>, Refusal> {
     // A node may know the address of a peer that joined after its last layout.
     let unnamed = reports.iter().flat_map(|it| &it.peers).filter(|(id, _)| **id > layout.charter.last_node);
     let nodes = unnamed.map(|(id, address)| (*id, id.to_string(), address.clone()));
@@ -40,7 +44,9 @@ pub(super) fn dead(layout: &Layout, reports: &[Report], declared: &[String]) -> 
     let all = Vec::from_iter(others.values().map(|it| it.name.as_str())).join(", ");
     for Report { node, name, .. } in reports {
         if layout.node(NodeId(*node)).is_none() {
-            return Err(mismatch(format!("node {name:?} was removed or never finished joining; leave it out")));
+            return Err(mismatch(format!(
+                "node {name:?} was removed or never finished joining; leave it out"
+            )));
         }
         if declared.contains(name) {
             return Err(mismatch(format!("node {name:?} is both inspected and declared dead")));
@@ -50,7 +56,8 @@ pub(super) fn dead(layout: &Layout, reports: &[Report], declared: &[String]) -> 
     if let Some(name) = declared.iter().find(|name| others.values().all(|it| it.name != **name)) {
         return Err(mismatch(format!("the cluster has no node {name:?}; its nodes are {all}")));
     }
-    let missing = Vec::from_iter(others.values().filter(|it| !declared.contains(&it.name)).map(|it| it.name.as_str()));
+    let missing =
+        Vec::from_iter(others.values().filter(|it| !declared.contains(&it.name)).map(|it| it.name.as_str()));
     if !missing.is_empty() {
         return Err(mismatch(format!("neither inspected nor declared dead: {}", missing.join(", "))));
     }

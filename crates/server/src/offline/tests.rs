@@ -46,7 +46,8 @@ async fn survivor() -> SimDisk {
 
 fn plan_of(report: Report, abandon: &[&str]) -> Result<Plan, Refusal> {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    let request = Request { dead: names(&["node-2", "node-3"]), abandon: names(abandon), accept_single_copy: true };
+    let request =
+        Request { dead: names(&["node-2", "node-3"]), abandon: names(abandon), accept_single_copy: true };
     plan(&[report], &request, &on(&SimDisk::new(1)))
 }
 
@@ -72,7 +73,9 @@ async fn an_interrupted_apply_blocks_the_node_and_resumes_with_the_old_data_in_q
         let _interrupted = run(&disk);
         disk.restart(if io % 3 == 0 { Restart::ProcessKilled } else { Restart::PowerCut });
         match report(&disk) {
-            Ok(found) => assert!([&before.encode(), &after].contains(&&found.encode()), "half applied at I/O {io}"),
+            Ok(found) => {
+                assert!([&before.encode(), &after].contains(&&found.encode()), "half applied at I/O {io}")
+            }
             Err(why) => {
                 assert_eq!(why.code, &codes::CLUSTER_RECOVERY_UNFINISHED, "I/O {io}: {why}");
                 blocked += 1;

@@ -89,7 +89,8 @@ impl State<'_> {
         let (meta, replicas) = (&mut self.meta, plan.stored.values().flatten());
         meta.nodes += NODE_LEAP;
         meta.hubs = plan.stored.keys().map(|(hub, _)| hub.0).fold(meta.hubs, u32::max) + HUB_LEAP;
-        meta.replicas = replicas.map(|it| it.replica % WITNESSES_FROM).fold(meta.replicas, u64::max) + COUNTER_LEAP;
+        meta.replicas =
+            replicas.map(|it| it.replica % WITNESSES_FROM).fold(meta.replicas, u64::max) + COUNTER_LEAP;
         let settings = meta.charter.get_or_insert_default();
         settings.agreed = EDITION;
         settings.version += COUNTER_LEAP;
@@ -112,8 +113,10 @@ impl State<'_> {
             // A placement needs a replica with rows: one that was moving away, or else an empty learner.
             self.meta.replicas += 1;
             let learner = ReplicaPart { replica: self.meta.replicas, node: plan.founder.id.0 };
-            let leaving = plan.stored.get(&(hub, partition)).into_iter().flatten().find(|it| !it.is_witness());
-            row.replicas.push(leaving.map_or(learner, |it| ReplicaPart { replica: it.replica, node: it.node.0 }));
+            let leaving =
+                plan.stored.get(&(hub, partition)).into_iter().flatten().find(|it| !it.is_witness());
+            row.replicas
+                .push(leaving.map_or(learner, |it| ReplicaPart { replica: it.replica, node: it.node.0 }));
         }
         self.store_placement(hub, partition, &before.unwrap_or_default().replicas, &row)
     }

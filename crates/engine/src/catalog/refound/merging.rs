@@ -6,8 +6,8 @@
 use super::{StoredReplicas, edit};
 use crate::catalog::replicas::find_hub;
 use crate::catalog::rows::{
-    self, AuditEventRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacementRow, ReplicaPart, credential_key,
-    deed_key, hub_key, node_key, node_name_key, placed_key, placement_key,
+    self, AuditEventRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacementRow, ReplicaPart,
+    credential_key, deed_key, hub_key, node_key, node_name_key, placed_key, placement_key,
 };
 use crate::catalog::{
     AuditCheckpoint, CATALOG, ClusterSettings, CredentialView, HubView, NodeView, PlacementView, State,
@@ -29,7 +29,11 @@ pub struct CachedLayout<'a> {
 }
 
 /// Merges caches in any order, and describes what they changed. A hub with `stored` replicas is never dropped.
-pub fn merge(rows: &mut WorkingSet, caches: &[CachedLayout<'_>], stored: &StoredReplicas) -> Result<Vec<String>, Needs> {
+pub fn merge(
+    rows: &mut WorkingSet,
+    caches: &[CachedLayout<'_>],
+    stored: &StoredReplicas,
+) -> Result<Vec<String>, Needs> {
     let mut caches = caches.to_vec();
     caches.sort_by_key(|it| (it.settings.last_deed.map(|last| last.number), it.settings.version));
     edit(rows, |state| {
@@ -53,7 +57,11 @@ pub fn merge(rows: &mut WorkingSet, caches: &[CachedLayout<'_>], stored: &Stored
 
 /// Merges the credentials that a node read at `heard_at`. Only log time can add one, so a wrong clock never undoes a
 /// revocation.
-pub fn merge_credentials(rows: &mut WorkingSet, cached: &[CredentialView], heard_at: Timestamp) -> Result<Vec<String>, Needs> {
+pub fn merge_credentials(
+    rows: &mut WorkingSet,
+    cached: &[CredentialView],
+    heard_at: Timestamp,
+) -> Result<Vec<String>, Needs> {
     edit(rows, |state| {
         let (mut changes, at) = (Vec::new(), state.at);
         let newer = || cached.iter().filter(|it| it.created > at);
@@ -93,7 +101,12 @@ impl State<'_> {
         self.meta.charter = Some(ClusterSettings { last_node: 0, last_deed: None, ..cached });
     }
 
-    fn merge_nodes(&mut self, cache: &CachedLayout<'_>, is_ahead: bool, changes: &mut Vec<String>) -> Loaded<()> {
+    fn merge_nodes(
+        &mut self,
+        cache: &CachedLayout<'_>,
+        is_ahead: bool,
+        changes: &mut Vec<String>,
+    ) -> Loaded<()> {
         let highest = cache.nodes.iter().map(|it| it.id.0).fold(cache.settings.last_node, u64::max);
         if !is_ahead && highest <= self.meta.nodes {
             return Ok(());
@@ -102,7 +115,8 @@ impl State<'_> {
         for view in cache.nodes {
             let old = before.iter().find(|row| row.id == view.id.0);
             changes.extend(old.is_none().then(|| format!("node {:?}", view.name)));
-            let row = NodeRow { join: old.map(|it| it.join.clone()).unwrap_or_default(), ..node_row(view.clone()) };
+            let row =
+                NodeRow { join: old.map(|it| it.join.clone()).unwrap_or_default(), ..node_row(view.clone()) };
             self.tx.put(node_name_key(&row.name), &NumberRow { id: row.id })?;
             self.tx.put(node_key(row.id), &row)?;
             self.meta.nodes_now += 1;
@@ -111,7 +125,13 @@ impl State<'_> {
         Ok(())
     }
 
-    fn merge_hubs(&mut self, cached: &[HubView], is_ahead: bool, stored: &StoredReplicas, changes: &mut Vec<String>) -> Loaded<()> {
+    fn merge_hubs(
+        &mut self,
+        cached: &[HubView],
+        is_ahead: bool,
+        stored: &StoredReplicas,
+        changes: &mut Vec<String>,
+    ) -> Loaded<()> {
         let (before, issued) = (self.all_rows::<HubRow>(rows::HUB)?, self.meta.hubs);
         let newer = Vec::from_iter(cached.iter().filter(|it| is_ahead || it.id.0 > issued));
         // Names can move between hubs, so all of them are released before any is taken.
@@ -131,7 +151,8 @@ impl State<'_> {
         for view in newer {
             if let Some(old) = self.row(&view.name)? {
                 let name = format!("{:.44}-replaced-{}", old.name, view.id.0);
-                changes.push(format!("replacement of task hub {:?}, which stays deleted as {name:?}", old.name));
+                changes
+                    .push(format!("replacement of task hub {:?}, which stays deleted as {name:?}", old.name));
                 self.store(&HubRow { name, deleted: Some(view.created.into()), ..old })?;
             }
             let unchanged = before.iter().find(|row| row.view() == *view);
@@ -148,16 +169,19 @@ impl State<'_> {
             index.chain([placement_key(view.hub, view.partition)])
         }))?;
         for view in cache.placements {
-            let own: PlacementRow = self.tx.get(&placement_key(view.hub, view.partition))?.unwrap_or_default();
+            let own: PlacementRow =
+                self.tx.get(&placement_key(view.hub, view.partition))?.unwrap_or_default();
             let rank = |row: &PlacementRow| (row.founded.map(|it| it.lineage), row.version);
             let row = placement_row(view.clone());
             if rank(&row) <= rank(&own) {
                 continue;
             }
-            let hub = find_hub(&self.tx, view.hub)?.filter(|hub| cache.hubs.iter().any(|it| it.key == hub.key));
+            let hub =
+                find_hub(&self.tx, view.hub)?.filter(|hub| cache.hubs.iter().any(|it| it.key == hub.key));
             if hub.is_some() || view.hub == CATALOG {
                 changes.extend(hub.map(|hub| format!("placements of task hub {:?}", hub.name)));
-                self.meta.replicas = row.replicas.iter().map(ReplicaPart::given).fold(self.meta.replicas, u64::max);
+                self.meta.replicas =
+                    row.replicas.iter().map(ReplicaPart::given).fold(self.meta.replicas, u64::max);
                 self.store_placement(view.hub, view.partition, &own.replicas, &row)?;
             }
         }
@@ -207,7 +231,11 @@ fn hub_row(view: HubView) -> HubRow {
 fn placement_row(view: PlacementView) -> PlacementRow {
     PlacementRow {
         first: view.first,
-        replicas: view.replicas.iter().map(|it| ReplicaPart { replica: it.replica, node: it.node.0 }).collect(),
+        replicas: view
+            .replicas
+            .iter()
+            .map(|it| ReplicaPart { replica: it.replica, node: it.node.0 })
+            .collect(),
         version: view.version,
         left: view.left.iter().map(|node| node.0).collect(),
         founded: view.founded,

@@ -18,6 +18,7 @@ mod lists;
 mod long;
 mod machine;
 mod payloads;
+mod recover;
 mod replace;
 mod search;
 mod timers;
@@ -33,7 +34,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 28] = [
+pub(crate) const NAMES: [&str; 29] = [
     "machine",
     "idle",
     "latency",
@@ -62,6 +63,7 @@ pub(crate) const NAMES: [&str; 28] = [
     "backup",
     "restore",
     "restore_scale",
+    "recover",
 ];
 
 /// Syncs of the log counted by the server.
@@ -78,6 +80,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "backup" => return backup::overhead().await,
         "restore" => return backup::against_rebuild().await,
         "restore_scale" => return backup::scaling().await,
+        "recover" => return recover::run().await,
         "cluster" => return cluster::run().await,
         "failover" => return failover::run().await,
         "groups" => return groups::run().await,

@@ -38,17 +38,20 @@ impl Apply {
         let plan = read(&self.plan, Plan::decode)?;
         let summary = &plan.summary;
         global.hint(&format!("checking {} against plan {}", data.display(), summary.id));
-        let (name, progress) = offline::check(&platform.disk, &data, &plan).map_err(|it| refused(Some(&data), &it))?;
+        let (name, progress) =
+            offline::check(&platform.disk, &data, &plan).map_err(|it| refused(Some(&data), &it))?;
         let is_new = matches!(progress, Progress::NotStarted(_));
         if is_new && !self.dry_run && !self.consent.is_given() {
             note(&text::plan(summary, global));
             let dead = cell::list(summary.dead.iter().map(|it| &it.name));
-            self.consent.check(&format!("replace the catalog and permanently expel the dead nodes ({dead})"))?;
+            self.consent
+                .check(&format!("replace the catalog and permanently expel the dead nodes ({dead})"))?;
         }
         if is_new && check_dead(&plan, config.as_deref(), global)? != Exit::Done {
             return Ok(Exit::Interrupted);
         }
-        let (quarantine, changed) = (data.join(plan.quarantine()).display().to_string(), progress != Progress::Done);
+        let (quarantine, changed) =
+            (data.join(plan.quarantine()).display().to_string(), progress != Progress::Done);
         let json = json!({
             "node": name, "plan": summary, "dry_run": self.dry_run, "changed": changed && !self.dry_run,
             "quarantine": quarantine,
@@ -59,10 +62,12 @@ impl Apply {
             return Ok(Exit::Done);
         }
         offline::apply(&platform, &data, &plan, &|step| global.hint(step)).map_err(|it| {
-            refused(Some(&data), &it).not_happened("no data was lost; fix the cause and repeat this command to resume")
+            refused(Some(&data), &it)
+                .not_happened("no data was lost; fix the cause and repeat this command to resume")
         })?;
         let done = if changed { "is applied" } else { "was already applied" };
-        let receipt = format!("Plan {} {done} on {name}. The previous files are in {quarantine}\n", summary.id);
+        let receipt =
+            format!("Plan {} {done} on {name}. The previous files are in {quarantine}\n", summary.id);
         text::show(json, (&summary.id, &receipt), global)?;
         global.hint(&next_steps(summary, &name, &data));
         Ok(Exit::Done)
@@ -71,10 +76,17 @@ impl Apply {
 
 fn next_steps(summary: &Summary, node: &str, data: &Path) -> String {
     let others = Vec::from_iter(summary.survivors.iter().filter(|name| *name != node));
-    let mut steps = Vec::from_iter((!others.is_empty()).then(|| format!("apply the same plan on {}", cell::list(others))));
+    let mut steps = Vec::from_iter(
+        (!others.is_empty()).then(|| format!("apply the same plan on {}", cell::list(others))),
+    );
     steps.push(format!("start each survivor, without --join:  outlast serve --data {}", text::quoted(data)));
     steps.push("watch the partitions recover:  outlast recovery status".to_owned());
-    steps.extend(summary.decisions.iter().map(|hub| format!("keep or restore the data:  outlast recovery decide {hub} keep")));
+    steps.extend(
+        summary
+            .decisions
+            .iter()
+            .map(|hub| format!("keep or restore the data:  outlast recovery decide {hub} keep")),
+    );
     steps.push("join new nodes, and delete the plan and the reports".to_owned());
     (1..).zip(steps).fold("\nnext:".to_owned(), |text, (number, step)| format!("{text}\n  {number}. {step}"))
 }

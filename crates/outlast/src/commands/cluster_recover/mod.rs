@@ -101,8 +101,11 @@ impl Inspect {
 impl MakePlan {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let remote = self.report.iter().map(|file| read(file, Report::decode));
-        let reports = remote.chain(self.data.iter().map(|data| inspect(data, global))).collect::<Result<Vec<_>, _>>()?;
-        let request = Request { dead: self.dead, abandon: self.abandon, accept_single_copy: self.accept_single_copy };
+        let reports = remote
+            .chain(self.data.iter().map(|data| inspect(data, global)))
+            .collect::<Result<Vec<_>, _>>()?;
+        let request =
+            Request { dead: self.dead, abandon: self.abandon, accept_single_copy: self.accept_single_copy };
         let plan = offline::plan(&reports, &request, &Platform::real()).map_err(|it| refused(None, &it))?;
         if check_dead(&plan, self.config.as_deref(), global)? != Exit::Done {
             return Ok(Exit::Interrupted);
@@ -138,27 +141,35 @@ fn check_dead(plan: &Plan, config: Option<&Path>, global: &Global) -> Result<Exi
     let proxy = config::load(config::loader(Profile::Serve, config)?)?.config.peers.proxy;
     global.hint("checking that no dead node answers");
     ask(async {
-        plan.check_dead(&Connector::new(proxy), &Platform::real().clock).await.map_err(|it| refused(None, &it))?;
+        plan.check_dead(&Connector::new(proxy), &Platform::real().clock)
+            .await
+            .map_err(|it| refused(None, &it))?;
         Ok(Exit::Done)
     })
 }
 
 fn refused(place: Option<&Path>, refusal: &Refusal) -> Failed {
-    let unsafe_to_run =
-        [&codes::CLUSTER_HAS_QUORUM, &codes::DEAD_NODE_RUNNING, &codes::NODES_UNACCOUNTED, &codes::CLUSTER_PLAN_STALE];
+    let unsafe_to_run = [
+        &codes::CLUSTER_HAS_QUORUM,
+        &codes::DEAD_NODE_RUNNING,
+        &codes::NODES_UNACCOUNTED,
+        &codes::CLUSTER_PLAN_STALE,
+    ];
     let exit = if unsafe_to_run.contains(&refusal.code) { Exit::RefusedForSafety } else { Exit::Failure };
     let place = place.map(|path| format!("{}: ", path.display())).unwrap_or_default();
     Failed::new(exit, refusal.code, place + &refusal.text)
 }
 
 fn read<T>(file: &Path, decode: fn(&[u8]) -> Result<T, Refusal>) -> Result<T, Failed> {
-    let bytes = std::fs::read(file).map_err(|error| Failed::usage(format!("cannot read {}: {error}", file.display())))?;
+    let bytes = std::fs::read(file)
+        .map_err(|error| Failed::usage(format!("cannot read {}: {error}", file.display())))?;
     decode(&bytes).map_err(|it| refused(Some(file), &it))
 }
 
 /// Atomically writes a file that only its owner can read. An existing one must be empty or `is_replaceable`.
 fn write(file: &Path, text: &str, is_replaceable: impl Fn(&[u8]) -> bool) -> Result<(), Failed> {
-    let is_ours = || file.is_file() && std::fs::read(file).is_ok_and(|old| old.is_empty() || is_replaceable(&old));
+    let is_ours =
+        || file.is_file() && std::fs::read(file).is_ok_and(|old| old.is_empty() || is_replaceable(&old));
     if file.exists() && !is_ours() {
         return Err(Failed::usage(format!("{} exists and holds something else", file.display()))
             .next("choose another file for --out"));
@@ -167,7 +178,9 @@ fn write(file: &Path, text: &str, is_replaceable: impl Fn(&[u8]) -> bool) -> Res
     let write = || {
         let mut new = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
         let written = new.write_all(text.as_bytes()).and_then(|()| new.sync_all());
-        written.and_then(|()| std::fs::rename(&partial, file)).inspect_err(|_| drop(std::fs::remove_file(&partial)))
+        written
+            .and_then(|()| std::fs::rename(&partial, file))
+            .inspect_err(|_| drop(std::fs::remove_file(&partial)))
     };
     write().map_err(|error| Failed::usage(format!("cannot write {}: {error}", file.display())))
 }

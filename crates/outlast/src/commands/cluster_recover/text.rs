@@ -44,7 +44,8 @@ fn table<T: Serialize>(rows: Vec<T>, columns: &[Column<T>], global: &Global) -> 
 
 pub(super) fn report(report: &Report, global: &Global) -> String {
     let Report { cluster, node, name, has_ca_key, .. } = report;
-    let (key, replicas) = (if *has_ca_key { "with" } else { "without" }, table(report.replicas(), REPLICAS, global));
+    let (key, replicas) =
+        (if *has_ca_key { "with" } else { "without" }, table(report.replicas(), REPLICAS, global));
     format!("Node {node} ({name}) of cluster {cluster}, {key} the CA key\n\n{replicas}")
 }
 
@@ -56,7 +57,10 @@ pub(super) fn plan(summary: &Summary, global: &Global) -> String {
         cell::list(summary.dead.iter().map(|it| &it.name)),
         table(summary.groups.clone(), GROUPS, global),
     );
-    for (title, lines) in [("Merged from what the survivors have heard", &summary.merged), ("Before you apply it", &summary.warnings)] {
+    for (title, lines) in [
+        ("Merged from what the survivors have heard", &summary.merged),
+        ("Before you apply it", &summary.warnings),
+    ] {
         text.extend((!lines.is_empty()).then(|| format!("\n{title}:\n")));
         text.extend(lines.iter().map(|line| format!("  - {}\n", cell::plain(line))));
     }

@@ -25,12 +25,12 @@ fn settings(more: impl IntoIterator<Item = (&'static str, String)>) -> Settings 
     FREQUENT.iter().copied().chain(more).collect::<Vec<_>>().leak()
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 /// Runs a command that must succeed, and returns its JSON.
-fn run(server: &Server, command: &str) -> Value {
+pub(crate) fn run(server: &Server, command: &str) -> Value {
     server.ask(&words(command))
 }
 
@@ -46,7 +46,7 @@ fn refused(server: &Server, command: &str, code: &str) -> String {
     output
 }
 
-fn file_url(directory: &Path) -> String {
+pub(crate) fn file_url(directory: &Path) -> String {
     format!("file://{}", directory.display()).replace(' ', "%20")
 }
 
@@ -55,7 +55,7 @@ fn create(server: &Server, hub: &str) -> String {
     run(server, &format!("backup create {hub}"))["at"].as_str().expect("a restore point").to_owned()
 }
 
-fn start(server: &Server, hub: &str, id: &str) {
+pub(crate) fn start(server: &Server, hub: &str, id: &str) {
     run(server, &format!("--hub {hub} instance start unhandled --id {id}"));
 }
 
@@ -66,7 +66,7 @@ fn field(list: &Value, name: &str) -> Vec<String> {
     values
 }
 
-fn instances(server: &Server, hub: &str) -> Vec<String> {
+pub(crate) fn instances(server: &Server, hub: &str) -> Vec<String> {
     field(&run(server, &format!("--hub {hub} instance list"))["instances"], "id")
 }
 
@@ -119,22 +119,22 @@ impl BackedUp {
 }
 
 /// A Python client and worker that place orders until they are dropped.
-struct Orders(Program);
+pub(crate) struct Orders(Program);
 
 impl Orders {
-    fn place(server: &Server, hub: &str) -> Self {
+    pub(crate) fn place(server: &Server, hub: &str) -> Self {
         Self(Program::start(python("backup_orders.py").args(["place", &server.grpc(), hub])))
     }
 
     /// Waits for `more` orders, and returns how many are acknowledged at least.
-    fn advance(&mut self, more: usize) -> usize {
+    pub(crate) fn advance(&mut self, more: usize) -> usize {
         let count = self.0.so_far().lines().filter(|line| line.starts_with("acknowledged")).count() + more;
         self.0.wait_for_lines(count, "acknowledged");
         count
     }
 
     /// Finishes all orders of a hub, which must include the first `acknowledged`. Returns how many there are.
-    fn finish(server: &Server, hub: &str, acknowledged: usize) -> usize {
+    pub(crate) fn finish(server: &Server, hub: &str, acknowledged: usize) -> usize {
         let mut program = Program::start(python("backup_orders.py").args(["finish", &server.grpc(), hub]));
         let verdict = program.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
         let orders = verdict["orders"].as_array().expect("a list");

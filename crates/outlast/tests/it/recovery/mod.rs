@@ -1,3 +1,4 @@
 //! Quorum loss: diagnosis and recovery.
 
 mod diagnosis;
+mod offline;

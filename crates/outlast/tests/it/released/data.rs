@@ -245,3 +245,22 @@ fn search_covers_released_data_before_and_after_the_cluster_version_rises() {
     nodes.query("upgrade finalize --yes");
     check(true);
 }
+
+#[test]
+fn one_node_of_a_released_cluster_is_recovered_and_finishes_its_work() {
+    let mut nodes = unpack(3, "edition-4-three-nodes.tar.gz");
+    let proxy = nodes.hosts[0].proxy.clone().expect("each host has a proxy");
+    for step in ["plan --dead n2,n3 --accept-single-copy --out plan.json", "apply --plan plan.json --yes"] {
+        nodes
+            .run(outlast().env("OUTLAST_PEERS__PROXY", &proxy), &format!("cluster recover {step} --data n1"))
+            .succeeded();
+    }
+    nodes.start_next("");
+    nodes.query("recovery decide default keep --yes");
+    let expected = std::fs::read(nodes.scratch.join(EXPECTED)).expect("the archive has expected output");
+    nodes.assert_matches(&serde_json::from_slice(&expected).expect("it is JSON"));
+    for batch in [CHECKPOINTED, WAL_ONLY] {
+        Workload::connect(&nodes.servers[0]).finish(batch);
+    }
+    nodes.query("audit verify");
+}

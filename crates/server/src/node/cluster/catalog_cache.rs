@@ -83,7 +83,9 @@ impl CacheFile {
     /// The cached credentials, and when they were read.
     pub(crate) fn credentials(mut self) -> Option<(Duration, Vec<CredentialView>)> {
         match calls::read_answer(self.answers.pop()?).ok()?.ok()? {
-            QueryResult::Credentials(credentials) => Some((Duration::from_millis(self.heard_at), credentials)),
+            QueryResult::Credentials(credentials) => {
+                Some((Duration::from_millis(self.heard_at), credentials))
+            }
             _ => None,
         }
     }

@@ -118,8 +118,19 @@ impl Sessions {
     /// Listens from now on. Must be called within the runtime. An identity that does not fit together is
     /// an error.
     pub fn start(start: Start) -> Result<Arc<Self>, Unusable> {
-        let Start { identity, incarnation, agreed, expelled, listener, hears, settings, way, joins, clock, entropy } =
-            start;
+        let Start {
+            identity,
+            incarnation,
+            agreed,
+            expelled,
+            listener,
+            hears,
+            settings,
+            way,
+            joins,
+            clock,
+            entropy,
+        } = start;
         let dialling = tls::dialling(&identity, Arc::clone(&clock))?;
         let shared = Arc::new(Shared {
             detours: tls::detours(&dialling),

@@ -1,0 +1,218 @@
+//! `cluster recover` after the loss of most nodes. `released::data` does the same with the last release's data.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::backup::{Orders, file_url, instances, run, start, words};
+use crate::cluster::free;
+use crate::program::Program;
+use crate::scratch::Scratch;
+use crate::server::{NOT_PASSED, Server, outlast};
+use crate::until::until_it_is;
+
+/// Nodes whose data directories have their names. Commands run beside those directories.
+struct Nodes {
+    running: BTreeMap<&'static str, Server>,
+    scratch: Scratch,
+}
+
+impl Nodes {
+    fn found(first: &'static str, others: &[&'static str]) -> Self {
+        let mut nodes = Self { running: BTreeMap::new(), scratch: Scratch::new() };
+        nodes.json(&format!("cluster init --data {first} --name {first} --address {}", free()));
+        nodes.serve(first, "");
+        others.iter().for_each(|name| nodes.join(first, name, ""));
+        nodes
+    }
+
+    fn outlast(&self, line: &str) -> Program {
+        let mut command = outlast();
+        command.envs([("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"), ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0")]);
+        Program::start(command.args(line.split_whitespace()).current_dir(self.scratch.join(".")))
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.outlast(&format!("{line} --quiet -o json")).succeeded())
+            .expect("it is JSON")
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, expected: &str) {
+        let mut program = self.outlast(&format!("cluster recover {line}"));
+        let (status, output) = (program.ended(), program.so_far());
+        assert!(
+            !status.success() && output.contains(expected),
+            "`{line}` should fail with {expected}: {output}"
+        );
+    }
+
+    fn serve(&mut self, name: &'static str, more: &str) {
+        let program = self.outlast(&format!("serve --data {name} {more}"));
+        self.running.insert(name, Server::ready(&self.scratch.join(name), program));
+    }
+
+    fn join(&mut self, through: &str, name: &'static str, more: &str) {
+        let token = self.json(&format!("cluster token --data {through}"));
+        let token = token["token"].as_str().expect("a token");
+        self.serve(name, &format!("--join {token} --name {name} --address {} {more}", free()));
+    }
+
+    fn kill(&mut self, names: &[&str]) {
+        names.iter().for_each(|name| self.running.remove(*name).expect("it runs").kill());
+    }
+
+    /// Waits until `node` has every entry of a hub, which has three voters like the catalog.
+    fn await_replicas(&self, node: &str, hub: &str, partitions: u32) {
+        for partition in 0..partitions {
+            self.running[node].ask_until(&words(&format!("partition show {hub} {partition}")), |shown| {
+                let mut replicas = shown["replicas"].as_array().into_iter().flatten();
+                replicas.any(|it| it["node_name"] == node && it["lag"] == 0) && shown["voters"][2].is_number()
+            });
+        }
+    }
+
+    fn create_orders(&self) {
+        run(&self.running["north"], "hub create orders --partitions 2");
+        self.running["north"].ask_until(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
+        self.await_replicas("north", "orders", 2);
+    }
+
+    fn await_expulsion(&self, name: &str) {
+        until_it_is(|| self.running[name].get("/readyz"), |answer| answer.contains("OL-5017"));
+        until_it_is(|| self.scratch.join(name).join("cluster/expelled").exists(), |exists| *exists);
+    }
+}
+
+#[test]
+fn one_survivor_of_three_finishes_the_orders_and_becomes_a_healthy_cluster_again() {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    nodes.refuses("plan --data north --dead west,east", "is running a server");
+    nodes.kill(&["north"]);
+    nodes.refuses("plan --data north --dead west,east", "OL-7021");
+    nodes.kill(&["west", "east"]);
+    nodes.json("cluster recover plan --data north --dead west,east --out stale.json");
+
+    // The quorum returns. Without east, every write that it acknowledges is on north.
+    nodes.serve("west", "");
+    nodes.refuses("apply --data north --plan stale.json --yes", "OL-7021");
+    nodes.serve("north", "");
+    nodes.await_replicas("north", "orders", 2);
+    let mut orders = Orders::place(&nodes.running["north"], "orders");
+    let acknowledged = orders.advance(7);
+    nodes.kill(&["west", "north"]);
+    drop(orders);
+    nodes.refuses("apply --data north --plan stale.json --yes", "OL-7024");
+    nodes.refuses("plan --data north --data west --dead east", "OL-7020");
+    nodes.refuses("plan --data north --dead west", "neither inspected nor declared dead: east");
+    nodes.refuses("plan --data north --dead west,east,north", "OL-7022");
+
+    nodes
+        .outlast("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json")
+        .succeeded();
+    let plan = std::fs::read_to_string(nodes.scratch.join("plan.json")).unwrap();
+    std::fs::write(nodes.scratch.join("edited.json"), plan.replace("\"east\"", "\"south\"")).unwrap();
+    nodes.refuses("apply --data north --plan edited.json --yes", "OL-7023");
+    nodes.refuses("apply --data west --plan plan.json --yes", "OL-7023");
+    nodes.refuses("apply --data north --plan plan.json", "--yes");
+    nodes.json("cluster recover apply --data north --plan plan.json --dry-run");
+    assert!(!nodes.scratch.join("north/quarantine").exists());
+    nodes.outlast("cluster recover apply --data north --plan plan.json --yes").succeeded();
+    nodes.serve("north", "");
+    run(&nodes.running["north"], "recovery decide orders keep --yes");
+    Orders::finish(&nodes.running["north"], "orders", acknowledged);
+
+    nodes.join("north", "south", "");
+    nodes.join("north", "centre", "");
+    nodes.await_replicas("south", "orders", 2);
+    let south = &nodes.running["south"];
+    south.ask_until(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
+    let health = || south.outlast(&words("--quiet -o jsonl health show")).succeeded_or(NOT_PASSED);
+    let is_ok = |it: Value| it["subject"] == "cluster" && it["health"] == "ok";
+    until_it_is(health, |all| all.lines().flat_map(serde_json::from_str).any(is_ok));
+    run(south, "audit verify");
+    assert!(run(south, "audit list").to_string().contains("recover-cluster"));
+
+    // The dead nodes return under the old CA, and stay stopped once north is out of reach.
+    for name in ["west", "east"] {
+        nodes.serve(name, "");
+        nodes.await_expulsion(name);
+    }
+    nodes.kill(&["west", "east", "north"]);
+    nodes.serve("west", "");
+    nodes.await_expulsion("west");
+    assert_eq!(nodes.json("cluster recover apply --data north --plan plan.json --yes")["changed"], false);
+    nodes.outlast("doctor --data north").succeeded();
+    nodes.await_replicas("south", "orders", 2);
+    start(&nodes.running["south"], "orders", "without-the-founder");
+}
+
+#[test]
+fn a_stale_catalog_keeps_what_a_survivor_on_another_machine_has_heard() {
+    let mut nodes = Nodes::found("north", &["west", "east"]);
+    run(&nodes.running["north"], "credential create revoked --role viewer");
+    nodes.create_orders();
+    nodes.kill(&["north"]);
+    std::fs::copy(nodes.scratch.join("north/cluster/ca.key"), nodes.scratch.join("west/cluster/ca.key"))
+        .unwrap();
+    nodes.running["west"].ask_until(&words("node list"), |it| it["nodes"][0]["silent_since"].is_string());
+    nodes.join("west", "south", "");
+    let (south, store) = (&nodes.running["south"], nodes.scratch.join("store"));
+    south.ask_until(&words("node list"), |it| {
+        (1..4).all(|at| it["nodes"][at].is_object() && it["nodes"][at]["silent_since"].is_null())
+    });
+    run(south, "credential revoke revoked --yes");
+    run(south, "credential create granted --role viewer");
+    run(south, "hub create late --partitions 1");
+    run(south, &format!("backup enable late --to {}", file_url(&store)));
+    start(south, "late", "kept");
+    nodes.await_replicas("south", "late", 1);
+    for (file, text) in [
+        ("south/cluster/credentials", "granted"),
+        ("south/cluster/catalog", "file:"),
+        ("west/cluster/catalog", "file:"),
+    ] {
+        let cached =
+            || String::from_utf8_lossy(&std::fs::read(nodes.scratch.join(file)).unwrap()).contains(text);
+        until_it_is(cached, |is_cached| *is_cached);
+    }
+    nodes.kill(&["west", "east", "south"]);
+
+    for name in ["north", "south"] {
+        nodes.json(&format!("cluster recover inspect --data {name} --out {name}.json"));
+    }
+    let reports = "--report north.json --report south.json";
+    let plan = nodes.json(&format!(
+        "cluster recover plan {reports} --dead west,east --accept-single-copy --out plan.json"
+    ));
+    assert!(plan["merged"].as_array().unwrap().contains(&json!("task hub \"late\"")), "{plan}");
+    assert_eq!(plan["replaces_ca"], false);
+    for name in ["north", "south"] {
+        nodes.json(&format!("cluster recover apply --data {name} --plan plan.json --yes"));
+        nodes.serve(name, "");
+    }
+    let north = &nodes.running["north"];
+    run(north, "recovery decide late keep --yes");
+    start(north, "late", "new");
+    assert_eq!(instances(north, "late"), ["kept", "new"]);
+    let credentials = run(north, "credential list").to_string();
+    assert!(credentials.contains("\"granted\"") && !credentials.contains("\"revoked\""), "{credentials}");
+
+    // Only the backup store can tell west now.
+    let record = store.join("recoveries").join(plan["cluster"].as_str().unwrap());
+    until_it_is(|| record.exists(), |exists| *exists);
+    nodes.kill(&["north", "south"]);
+    nodes.serve("west", "");
+    nodes.await_expulsion("west");
+}
+
+#[test]
+fn a_witness_alone_is_refused() {
+    let mut nodes = Nodes::found("west", &[]);
+    nodes.running["west"].ask_until(&words("upgrade status"), |it| it["version"].as_u64() > Some(1));
+    nodes.join("west", "third", "--witness");
+    nodes.running["third"].ask_until(&["status"], |status| status["ready"] == true);
+    nodes.kill(&["west", "third"]);
+    nodes.refuses("plan --data third --dead west", "only a witness survives");
+}
