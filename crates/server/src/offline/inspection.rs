@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use archive::objects::ClusterRecovery;
 use archive::stage::StagedTable;
 use control::Layout;
 use control::replicas::place_of;
@@ -51,6 +52,8 @@ pub struct Report {
     pub(super) credentials: Option<Binary<CacheFile>>,
     /// Hub, partition and lineage of each fence that it has stored as a seed node.
     pub(super) fences: Vec<(u32, u32, u64)>,
+    /// The last plan that was applied on it.
+    pub(super) receipt: Option<Binary<ClusterRecovery>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -196,6 +199,7 @@ pub(super) fn inspect_locked(dir: DataDir<'_>, progress: &dyn Fn(usize, usize)) 
         peers: node.nodes.into_iter().map(|(id, address)| (id.0, address)).collect(),
         name: node.name,
         replicas,
+        receipt: dir.receipt()?.map(Binary),
         layout: cache(LAYOUT_FILE)?,
         credentials: cache(CREDENTIALS_FILE)?,
         fences: fences.lineages.iter().map(|((hub, partition), it)| (hub.0, partition.0, it.0)).collect(),

@@ -23,7 +23,7 @@ pub(super) struct Merged {
     pub lineage: Lineage,
     /// The chosen replica; `None` if only caches survive.
     pub selected: Option<Selection>,
-    /// Whether the survivors can elect a catalog leader and grant node leases.
+    /// Whether the survivors can elect a catalog leader that all of them follow, and grant node leases.
     pub has_quorum: bool,
     /// What the caches contributed.
     pub changes: Vec<String>,
@@ -35,10 +35,25 @@ fn lineage_of(layout: &Layout) -> Lineage {
     layout.placement(GROUP.0, GROUP.1).map_or(Lineage(1), |it| it.lineage(Lineage(1)))
 }
 
+/// The survivors of the last recovery that lack the plan which its founder applied. They never follow its catalog.
+fn left_behind(reports: &[Report]) -> Vec<u64> {
+    let founded = reports.iter().filter_map(|report| {
+        let receipt = &report.receipt.as_ref()?.0;
+        report.replicas.iter().any(|it| it.group() == GROUP).then_some(receipt)
+    });
+    let Some(last) = founded.max_by_key(|receipt| receipt.lineage) else { return Vec::new() };
+    let lacks_plan = |it: &&Report| {
+        it.receipt.as_ref().is_none_or(|own| own.0.plan != last.plan && own.0.lineage <= last.lineage)
+    };
+    reports.iter().filter(lacks_plan).map(|it| it.node).filter(|node| last.survivors.contains(node)).collect()
+}
+
 impl Merged {
     pub(super) fn of(reports: &[Report]) -> Result<(Catalog, Self), Refusal> {
+        let left_behind = left_behind(reports);
+        let informed = || reports.iter().filter(|it| !left_behind.contains(&it.node));
         let (mut layouts, evidence) =
-            (Vec::from_iter(reports.iter().filter_map(Report::layout)), evidence(reports, GROUP));
+            (Vec::from_iter(informed().filter_map(Report::layout)), evidence(reports, GROUP));
         let lineages = evidence.iter().map(|it| Lineage(it.lineage)).chain(layouts.iter().map(lineage_of));
         let lineage = lineages.max().unwrap_or(Lineage(1));
         layouts.retain(|it| lineage_of(it) == lineage);
@@ -62,7 +77,7 @@ impl Merged {
                 CachedLayout { settings: *charter, nodes, hubs, placements }
             }));
         let mut changes = catalog.run(|rows| refound::merge(rows, &caches, &stored))?;
-        let credentials = reports.iter().filter_map(|it| it.credentials.clone()?.0.credentials());
+        let credentials = informed().filter_map(|it| it.credentials.clone()?.0.credentials());
         if let Some((heard_at, cached)) = credentials.max_by_key(|(heard_at, _)| *heard_at) {
             changes.extend(
                 catalog
@@ -72,7 +87,7 @@ impl Merged {
         let layout = catalog.layout()?;
         let seeds = layout.placement(GROUP.0, GROUP.1).map_or(&[][..], |it| &it.replicas);
         let surviving = seeds.iter().filter(|seed| reports.iter().any(|it| it.node == seed.node.0)).count();
-        let has_quorum = survivors.has_quorum() && surviving * 2 > seeds.len();
+        let has_quorum = survivors.has_quorum() && surviving * 2 > seeds.len() && left_behind.is_empty();
         Ok((catalog, Self { layout, lineage, selected, has_quorum, changes, stored, fences }))
     }
 
