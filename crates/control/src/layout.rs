@@ -7,7 +7,8 @@ use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed
 use engine::catalog::{
     self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive,
 };
-use engine::id::{HubId, NodeId, PartitionId};
+use engine::catalog::recovery::RecoveryJob;
+use engine::id::{HubId, Lineage, NodeId, PartitionId};
 
 /// The replication requirements of a new hub.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +83,25 @@ impl Layout {
     pub fn placement(&self, hub: HubId, partition: PartitionId) -> Option<&PlacementView> {
         let at = self.placements.binary_search_by_key(&(hub, partition), |it| (it.hub, it.partition));
         self.placements.get(at.ok()?)
+    }
+
+    /// A partition's current lineage.
+    pub fn lineage(&self, hub: &HubView, partition: PartitionId) -> Lineage {
+        self.placement(hub.id, partition).map_or(hub.lineage(), |placement| placement.lineage(hub.lineage()))
+    }
+
+    /// A lineage above those of all the hub's partitions and `recoveries`.
+    pub fn next_lineage(&self, hub: &HubView, recoveries: &[RecoveryJob]) -> Lineage {
+        let current = (0..hub.partitions).map(|partition| self.lineage(hub, PartitionId(partition)).0);
+        let reserved = recoveries.iter().filter(|job| job.hub == hub.id.0).map(|job| job.lineage);
+        Lineage(current.chain(reserved).max().unwrap_or(1) + 1)
+    }
+
+    /// Every node that may have a replica of these groups. Membership lags behind placement, so any node may.
+    pub fn possible_holders(&self, groups: impl Iterator<Item = (HubId, PartitionId)>) -> BTreeSet<NodeId> {
+        let placements = groups.filter_map(|(hub, partition)| self.placement(hub, partition));
+        let placed = placements.flat_map(|it| it.replicas.iter().map(|it| it.node).chain(it.left.iter().copied()));
+        self.nodes.iter().map(|node| node.id).chain(placed).collect()
     }
 
     /// Adds placements in any order, keeping the list sorted.

@@ -177,8 +177,10 @@ impl Node {
                 })
             });
         }
-        let running = join_all(inspections).await;
-        let is_partial = is_restarting || running.iter().any(Option::is_none);
+        let ended = timeout(Duration::from_millis(wait_ms.into()), self.ended_evidence(&groups));
+        let (running, ended) = tokio::join!(biased; join_all(inspections), ended);
+        let ended = ended.ok().and_then(Result::ok).map(|ended| closed.extend(ended));
+        let is_partial = is_restarting || ended.is_none() || running.iter().any(Option::is_none);
         let closed = closed.into_iter().map(|(key, evidence)| ReplicaReport {
             group: GroupId::of(place_of(key)),
             evidence,

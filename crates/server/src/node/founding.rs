@@ -1,4 +1,4 @@
-//! Opens the first replica of a restored partition from its staged table file.
+//! Opens the first replica of a restored or recovered partition from its staged table file.
 //!
 //! The table is renamed into place before the Raft log is created. A crash in between leaves a table at the founding
 //! position without a log, and the next start founds the group again: nothing was acknowledged yet.
@@ -34,9 +34,13 @@ pub fn founding_index(
     spec: &ReplicaSpec,
     log: Option<&GroupLog>,
 ) -> Option<u64> {
+    origin.cut.get(partition.0 as usize).filter(|_| is_founding(spec, log)).map(|point| point.index + 1)
+}
+
+/// Whether a replica is a first voter of its lineage and has no Raft log yet.
+pub fn is_founding(spec: &ReplicaSpec, log: Option<&GroupLog>) -> bool {
     let has_no_log = log.is_none_or(|log| log.state.is_none()) || mutants::active("founded-at-every-start");
-    let is_due = spec.voters.contains(&spec.replica) && has_no_log;
-    origin.cut.get(partition.0 as usize).filter(|_| is_due).map(|point| point.index + 1)
+spec.voters.contains(&spec.replica) && has_no_log
 }
 
 /// Opens the Raft group of a table that is at `applied`, or founds it if the replica has a [`founding_index`].
@@ -50,7 +54,7 @@ pub fn open_group(
         None => Ok(Group::open(config, log, applied)?),
         Some(index) if index == applied.index => Ok(Group::found(config, log.as_ref(), applied)?),
         Some(_) => {
-            Err(Halt::Damaged(format!("{} is not the table that the restore staged", table.display())))
+            Err(Halt::Damaged(format!("{} is not the table that was staged", table.display())))
         }
     }
 }

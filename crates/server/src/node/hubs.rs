@@ -437,7 +437,7 @@ impl Node {
     }
 
     /// A hub of which there are replicas here, open or closed.
-    pub(super) fn hub_here(&self, id: HubId) -> Option<Arc<Hub>> {
+    pub(crate) fn hub_here(&self, id: HubId) -> Option<Arc<Hub>> {
         self.open_hub_of(id)
             .or_else(|| self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned())
     }

@@ -6,7 +6,7 @@ use engine::catalog::HubView;
 use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
 use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
 use engine::id::{Lineage, PartitionId};
-use engine::partition::maintenance::Operation;
+use engine::partition::maintenance::{Cursors, Operation, ParkedId, ParkedMessage};
 use futures_util::future::{join_all, try_join_all};
 use tokio::sync::watch;
 
@@ -17,7 +17,7 @@ use crate::partition::maintenance::{MaintenanceStatus, Signals};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 impl Hub {
-    /// The lineage of its partitions.
+    /// The lineage that its partitions were created with.
     pub fn lineage(&self) -> Lineage {
         Origin::lineage_of(self.links.origin.as_ref())
     }
@@ -36,6 +36,22 @@ impl Hub {
     /// [`Self::maintenance`] of every partition, in order.
     pub async fn maintenance_of_all(&self) -> Result<Vec<MaintenanceStatus>, Unavailable> {
         try_join_all(self.partition_ids().map(|partition| self.maintenance(partition))).await
+    }
+
+    /// The cursors of a partition's message channels.
+    pub(crate) async fn cursors(&self, partition: PartitionId) -> Result<Vec<Cursors>, Unavailable> {
+        match self.question(partition, Query::Cursors).await? {
+            QueryResult::Cursors(cursors) => Ok(cursors),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// A page of a partition's parked messages; empty at the end.
+    pub(crate) async fn parked(&self, partition: PartitionId, after: ParkedId) -> Result<Vec<ParkedMessage>, Unavailable> {
+        match self.question(partition, Query::Parked(after)).await? {
+            QueryResult::Parked(messages) => Ok(messages),
+            _ => Err(mismatch()),
+        }
     }
 
     /// Commits an operation in every partition. One that fails does not keep it from the others.

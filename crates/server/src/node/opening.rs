@@ -18,7 +18,7 @@ use replication::{Group, ReplicaId};
 use storage::GroupKey;
 
 use super::cluster::Broken;
-use super::founding::{founding_index, open_group};
+use super::founding::{founding_index, is_founding, open_group};
 use super::{Hub, HubError, Member, Node, StartError};
 use crate::observe::codes;
 use crate::partition::address::Address;
@@ -141,17 +141,14 @@ impl Node {
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
         let lineage = Origin::lineage_of(with.0.as_ref().and_then(|links| links.origin.as_ref()));
+let lineage = seated.founded.map_or(lineage, |founded| Lineage(founded.lineage));
         let key = group_key((hub, partition), lineage, seated.replica);
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(
                 "it failed to open earlier; check the server log and restart the node".to_owned(),
             ));
         }
-        if !self.hearing.leasing.goes_on((hub, partition), lineage) {
-            return Err(Halt::Storage(
-                "its lineage has ended, and other replicas continue in a new one".to_owned(),
-            ));
-        }
+        self.check_lineage(key)?;
         self.try_open(key, machine, seated, with).inspect_err(|halt| {
             if halt.is_shortage() {
                 // Nothing is wrong with it, and the next who asks tries again.
@@ -270,7 +267,7 @@ impl Node {
         config
     }
 
-    /// Opens a replica's tables and its Raft log. The first replica of a restored partition starts from its staged table.
+    /// Opens a replica's tables and its Raft log. The first replica of a new lineage starts from its staged table.
     fn open_storage(
         &self,
         key: GroupKey,
@@ -282,9 +279,12 @@ impl Node {
         let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let disk = Arc::clone(&self.platform.disk);
         // A replica whose log is corrupt has run before, and resyncs from its peers.
-        let origin = origin.filter(|_| !self.hearing.suspects.contains(key));
-        let founding =
-            origin.and_then(|origin| founding_index((origin, partition), seated, recovered().get(&key)));
+        let founding = match (seated.founded, origin) {
+            _ if self.hearing.suspects.contains(key) => None,
+            (Some(founded), _) => is_founding(seated, recovered().get(&key)).then_some(founded.index),
+            (None, Some(origin)) => founding_index((origin, partition), seated, recovered().get(&key)),
+            (None, None) => None,
+        };
         if founding.is_some() {
             storage::tables::snapshot::install(
                 &*disk,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use engine::id::PartitionId;
 use engine::partition::command::{Command, FireTimers, ForceTerminate, MessageBody, ReceiveMessages};
-use engine::partition::view;
+use engine::partition::{maintenance, view};
 use engine::time::Timestamp;
 use prost::Message as _;
 
@@ -146,6 +146,7 @@ impl Partition {
         }
         let machine = self.machine;
         let mut found = self.see(|rows| machine.outbox(rows, to, after, limit))?;
+let to_lineage = self.peer_lineage(to)?;
         found.retain(|(sequence, _)| *sequence <= released);
         // As much as an entry of the other partition may hold, and at least one.
         let mut bytes = 0_usize;
@@ -178,13 +179,27 @@ impl Partition {
         let messages = ReceiveMessages {
             from: self.machine.partition().0,
             from_lineage: self.lineage.0,
-            to_lineage: self.lineage.0,
+            to_lineage,
             from_index: self.dependency_index(),
             first,
             messages: found.into_iter().map(|(_, message)| message).collect(),
         };
         outputs.perform.push(Perform::Deliver { to, messages });
         Ok(())
+    }
+
+    /// The only lineage of a peer with which this partition exchanges messages.
+    pub(super) fn peer_lineage(&mut self, peer: PartitionId) -> Result<u64, Halt> {
+        Ok(self.see(|rows| maintenance::peer_lineage(rows, peer))?.unwrap_or(self.lineage).0)
+    }
+
+    /// Resends the whole outbox to recovered peers. Their old lineage may have acknowledged more than the rows record.
+    pub(super) fn restart_channels(&mut self, peers: &[u32]) {
+        let again_at = self.time.at(self.node_time).plus(self.tuning.resend_after);
+        let channels = self.leader.iter_mut().flat_map(|leader| &mut leader.sent);
+        for (_, sent) in channels.filter(|(to, _)| peers.contains(&to.0)) {
+            (sent.acknowledged, sent.upto, sent.again_at) = (0, 0, Some(again_at));
+        }
     }
 
     /// Records a page as in flight. Resending a large page too early would saturate a slow link

@@ -120,13 +120,13 @@ impl SharedLog {
         self.jobs.send(job);
     }
 
-    /// Reads a group's durable log, including all appends queued so far. `None` if it has none or the WAL is closed.
+    /// Reads a group's durable log, including all appends queued so far. `None` if it has none.
     ///
     /// Appends of all groups wait meanwhile, and the read waits while the disk is full.
     pub async fn read(&self, group: GroupKey) -> Result<Option<GroupLog>, storage::Error> {
         let (reply, log) = oneshot::channel();
         self.send(Job::Read(group, reply));
-        log.await.unwrap_or(Ok(None))
+        log.await.map_err(|_| storage::Error::Io { doing: "read", path: "the WAL".into(), source: std::io::Error::other("it is closed") })?
     }
 
     pub(crate) fn pulse(&self) -> &Pulse {

@@ -193,6 +193,15 @@ impl Partition {
             self.digest()
                 .inspect_err(|halt| refuse(tickets, &Unavailable::Halted(halt.to_string()), outputs))?,
         );
+        match &command.operation {
+            Some(Operation::PeerRecovered(recovered)) => self.restart_channels(&recovered.peers),
+            // A frozen partition sends no messages.
+            Some(Operation::ResolveParked(parked)) if parked.resend && self.is_frozen() => {
+                refuse(tickets, &Unavailable::Frozen, outputs);
+                return Ok(false);
+            }
+            _ => {}
+        }
         if let (Some(Operation::Freeze(_)), Some(leader)) = (&command.operation, &mut self.leader) {
             leader.is_frozen = true;
         }

@@ -85,11 +85,11 @@ impl Request {
         }
     }
 
-    /// The partition whose acknowledgement this is, and how far it goes.
-    pub(super) fn acknowledges(&self) -> Option<(PartitionId, u64)> {
+    /// The partition whose acknowledgement this is, its lineage, and how far it goes.
+    pub(super) fn acknowledges(&self) -> Option<(PartitionId, u64, u64)> {
         match self {
             Self::Partition(partition::command::Command::AcknowledgeMessages(acknowledged)) => {
-                Some((PartitionId(acknowledged.from), acknowledged.upto))
+                Some((PartitionId(acknowledged.from), acknowledged.from_lineage, acknowledged.upto))
             }
             Self::Partition(_) | Self::Catalog(_) => None,
         }

@@ -206,8 +206,8 @@ impl Partition {
             leader.hold(place.index, AwaitingCommit::Settle(ticket, settled));
         }
         match acknowledged {
-            Some((from, upto)) => self.on_acknowledged(from, upto, outputs),
-            None => Ok(()),
+            Some((from, lineage, upto)) if lineage == self.peer_lineage(from)? => self.on_acknowledged(from, upto, outputs),
+            Some(_) | None => Ok(()),
         }
     }
 

@@ -315,6 +315,12 @@ impl RecoveryJob {
         format!("recovery-{}", self.id)
     }
 
+    /// Whether a freeze reason belongs to a recovery that has ended, also if its receipt is gone from `jobs`.
+    pub fn has_released(jobs: &[Self], reason: &str) -> bool {
+        let has_ended = |id| jobs.iter().find(|job| job.id >= id).is_some_and(|job| job.id > id || !job.is_running());
+        Self::frozen_by(reason).is_some_and(has_ended)
+    }
+
     /// The job that a freeze reason names, if it names one.
     pub fn frozen_by(reason: &str) -> Option<u32> {
         reason.strip_prefix("recovery-")?.parse().ok()

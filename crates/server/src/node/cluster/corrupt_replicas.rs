@@ -99,7 +99,7 @@ impl Node {
         let Some(seated) = blank_seat(&layout, key, self.gateway().me(), self.leader_of(place)) else {
             return;
         };
-        if hub.is_none() && id != CATALOG {
+        if (hub.is_none() && id != CATALOG) || self.check_lineage(key).is_err() {
             return;
         }
         let path = self.tables_path(key);

@@ -7,6 +7,7 @@
 //! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
 //! - [`outages`]: declares quorum loss; [`restart`]: reopens one replica
 //! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
+//! - `sealing`, [`seal_files`]: close, seal and quarantine the replicas of an ended lineage
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
 pub(crate) mod catalog_cache;
@@ -30,6 +31,8 @@ mod replicas;
 pub mod restart;
 mod rollback;
 pub mod scrubber;
+pub mod seal_files;
+mod sealing;
 mod shutdown;
 pub mod snapshots;
 #[cfg(test)]

@@ -361,7 +361,7 @@ impl Node {
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
             tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
-            self.release_replica(group).await;
+            self.end_replica(group, Lineage(seat.key.lineage + 1)).await;
         }
         leasing.lock().lease.adopt(&news);
     }

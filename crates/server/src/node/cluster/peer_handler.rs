@@ -18,6 +18,7 @@ use super::catalog_cache::OnDisk;
 use super::corrupt_replicas::CorruptReplicas;
 use super::duplicates::DuplicateNodes;
 use super::node_lease::Leasing;
+use super::sealing::EndedReplicas;
 use super::{ReplicaRegistry, SpaceShortages};
 use crate::node::Node;
 use crate::observe::codes;
@@ -53,6 +54,8 @@ pub(crate) struct PeerHandler {
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
     /// The salvaged state of closed replicas with a corrupt log.
     pub(crate) suspects: CorruptReplicas,
+    /// The replicas of ended lineages that are not quarantined yet.
+    pub(super) ended: EndedReplicas,
 }
 
 /// Why a partition's replica here is closed.
@@ -117,6 +120,7 @@ impl PeerHandler {
             on_disk: Mutex::default(),
             broken: Mutex::default(),
             suspects: CorruptReplicas::default(),
+ended: EndedReplicas::default(),
         }
     }
 

@@ -39,6 +39,9 @@ impl Node {
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
             halted += 1;
         }
+        for key in self.hearing.ended.take_hub(hub) {
+            groups.extend(Some(key).filter(|key| !groups.contains(key)));
+        }
         self.forget(&groups);
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
     }
