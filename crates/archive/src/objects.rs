@@ -26,6 +26,9 @@ pub struct Descriptor {
     /// Retention period.
     #[prost(uint32, tag = "6")]
     pub keep_days: u32,
+    /// The highest lineage that a recovery has given one of the partitions; 0 if none has.
+    #[prost(uint64, tag = "100")]
+    pub recovered_lineage: u64,
 }
 
 /// The definitions that a cluster restore imports.

@@ -4,6 +4,7 @@
 //! disk between their awaits.
 
 mod entries;
+pub mod recovery;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::catalog::backup::{CutPoint, Founding, Transferred};
 use engine::id::PartitionId;
-use engine::partition::maintenance::{self, AdoptLineage, Channel};
+use engine::partition::maintenance::{self, AdoptLineage, Channel, Operation};
 use engine::partition::view;
 use engine::rows::{Key, row_digest};
 use futures_util::{StreamExt, stream};
@@ -186,6 +187,6 @@ pub async fn found_hub(
     })
     .await?;
     let digests =
-        paths.iter().map(|path| StagedTable::open(disk, path)?.adopt(&adopted)).collect::<Result<_, _>>()?;
+        paths.iter().map(|path| StagedTable::open(disk, path)?.adopt(Operation::Adopt(adopted.clone()), 0)).collect::<Result<_, _>>()?;
     Ok(Founding { adopted, digests })
 }

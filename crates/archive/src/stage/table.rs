@@ -9,7 +9,7 @@ use engine::catalog::backup::BACKUP_SINCE;
 use engine::id::LogId;
 use engine::partition::command::{Command, Entry};
 use engine::partition::effect::Effects;
-use engine::partition::maintenance::{AdoptLineage, Maintain, Operation};
+use engine::partition::maintenance::{Maintain, Operation};
 use engine::partition::{try_apply, view};
 use engine::rows::{Key, Needs, WorkingSet};
 use platform::Disk;
@@ -45,6 +45,11 @@ impl StagedTable {
         let (applied, rows) = (LogId { term, index }, WorkingSet::new());
         Ok(Self { tables, applied, rows, unwritten: BTreeMap::new(), changed_bytes: 0 })
     }
+
+    /// The last entry in the rows.
+    pub fn applied(&self) -> LogId {
+ self.applied
+ }
 
     /// Runs one of the engine's views, loading the rows that it needs.
     pub fn view<T>(&mut self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> Result<T, Error> {
@@ -86,15 +91,15 @@ impl StagedTable {
         Ok(effects)
     }
 
-    /// Appends the entry that starts a new lineage. Returns the state digest.
-    pub(super) fn adopt(mut self, adopt: &AdoptLineage) -> Result<u64, Error> {
+    /// Appends the entry that starts a new lineage. Its term exceeds `highest_term`. Returns the state digest.
+    pub(super) fn adopt(mut self, operation: Operation, highest_term: u64) -> Result<u64, Error> {
         let leap = if mutants::active("founding-term-not-raised") { 1 } else { TERM_LEAP };
-        let id = LogId { term: self.applied.term.saturating_add(leap), index: self.applied.index + 1 };
+        let id = LogId { term: self.applied.term.max(highest_term).saturating_add(leap), index: self.applied.index + 1 };
         // An empty learner rejects a leader whose term is further ahead.
         if u32::try_from(id.term).is_err() {
             return Err(Error::Inconsistent(format!("Raft term {} is too high for a new lineage", id.term)));
         }
-        let (at, command) = (self.view(view::meta)?.at.into(), Some(Operation::Adopt(adopt.clone()).into()));
+        let (at, command) = (self.view(view::meta)?.at.into(), Some(operation.into()));
         self.replay(id, Some(&Entry { at, edition: BACKUP_SINCE, command }))?;
         if !mutants::active("adoption-not-stored") {
             self.checkpoint()?;

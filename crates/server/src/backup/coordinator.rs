@@ -80,7 +80,9 @@ impl BackupService {
         described.map(|()| true)
     }
 
-    pub(super) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {
+    pub(crate) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {
+let placements = self.node.placements(view.id).await?;
+let recovered_lineage = placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
         let descriptor = Descriptor {
             archive: view.backup.archive.clone(),
             cluster: self.node.backups().await?.cluster,
@@ -88,6 +90,7 @@ impl BackupService {
             hub: definition(view, &self.node.leases().await?),
             started: self.now().into(),
             keep_days: view.backup.keep_days,
+recovered_lineage,
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }
@@ -126,7 +129,7 @@ impl BackupService {
 }
 
 /// Whether a cluster restore created the hub and no thaw has configured its partitions yet. A rehearsal must leave the bucket alone.
-async fn awaits_takeover(view: &HubView, hub: &Hub) -> Result<bool, BackupError> {
+pub(crate) async fn awaits_takeover(view: &HubView, hub: &Hub) -> Result<bool, BackupError> {
     if !view.origin.as_ref().is_some_and(|origin| origin.supersedes) {
         return Ok(false);
     }

@@ -148,6 +148,12 @@ pub(super) async fn archive_barrier(
                     view.name
                 )));
             }
+            if state.closed_archive == view.backup.archive {
+                return Err(BackupError::Refused(format!(
+                    "backup of {}/{partition} resumes when its recovery ends; see `outlast recovery list`",
+                    view.name
+                )));
+            }
             if progress.upto >= index
                 && progress.snapshot >= progress.run.max(state.snapshot_wanted.min(index))
             {

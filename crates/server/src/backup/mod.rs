@@ -32,6 +32,7 @@ use engine::time::Timestamp;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 pub use archive::stage::Meter;
+pub(crate) use coordinator::awaits_takeover;
 pub use diff::{Against, SAMPLES};
 pub use error::BackupError;
 pub use freeze::Thaw;
@@ -163,7 +164,7 @@ impl BackupService {
 }
 
 /// Runs a future that blocks on the disk on a thread of its own. Dropping the result cancels it at its next await.
-async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T + Send + 'static) -> T {
     let (mut done, outcome) = oneshot::channel();
     let runtime = tokio::runtime::Handle::current();
     tokio::task::spawn_blocking(move || {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod plan;
+mod replaced;
 mod review;
 mod runner;
 

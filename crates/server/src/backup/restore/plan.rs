@@ -1,6 +1,7 @@
 //! Plans, starts and cancels the restore of one hub.
 
-use engine::catalog::backup::{Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup};
+use archive::objects::Descriptor;
+use engine::catalog::backup::{Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup};
 use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
 use engine::id::NodeId;
 use engine::time::Timestamp;
@@ -50,7 +51,7 @@ impl BackupService {
                 job.id
             )));
         }
-        let replaced = self.check_target(target, &layout).await?;
+        let replaced = Self::check_target(target, &layout)?;
         let source = &point.descriptor;
         // A replacement keeps today's policies: they describe the cluster, not the data.
         let wanted = match replaced {
@@ -63,19 +64,9 @@ impl BackupService {
             mode: source.hub.mode,
             ..wanted
         };
-        let (hub, node, warnings) = self.fit(wanted, &layout).await?;
-        let related = layout
-            .hubs
-            .iter()
-            .filter(|it| it.name == *name || it.name == source.hub.name)
-            .map(|it| it.lineage().0);
-        let siblings = backups
-            .restores
-            .iter()
-            .filter(|job| job.origin.archive == source.archive)
-            .map(|job| job.origin.lineage);
-        let leap = if source.cluster == backups.cluster { 1 } else { LINEAGE_LEAP };
-        let lineage = related.chain(siblings).map(|known| known + 1).fold(source.lineage + leap, u64::max);
+        let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
+if let Some(old) = replaced { warnings.extend(Box::pin(self.check_replaceable(old, &layout)).await?); }
+let lineage = next_lineage(name, source, &layout, &backups);
         let inherited = replaced.map(|old| &old.backup).filter(|config| config.generation > 0);
         let job = RestoreJob {
             hub,
@@ -101,8 +92,7 @@ impl BackupService {
     }
 
     /// Returns the hub to be replaced.
-    async fn check_target<'a>(
-        &self,
+    fn check_target<'a>(
         target: &Target,
         layout: &'a Layout,
     ) -> Result<Option<&'a HubView>, BackupError> {
@@ -112,15 +102,7 @@ impl BackupService {
             (Target::New(_), None) => Ok(None),
             (Target::New(_), Some(_)) => Err(HubError::Exists(name.clone()).into()),
             (Target::Replace(_), None) => Err(HubError::NotFound(name.clone()).into()),
-            (Target::Replace(_), Some(hub)) => {
-                match self.status(name).await?.partitions.iter().position(Option::is_none) {
-                    Some(partition) => Err(BackupError::Refused(format!(
-                        "cannot replace {name:?}: partition {partition} has no quorum, so it cannot be frozen; \
-                     bring its nodes back, or restore under another name with --as"
-                    ))),
-                    None => Ok(Some(hub)),
-                }
-            }
+            (Target::Replace(_), Some(hub)) => Ok(Some(hub)),
         }
     }
 
@@ -192,4 +174,13 @@ impl BackupService {
         let why = BackupError::Recorded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
         self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
     }
+}
+
+/// A lineage above every one that the source, its earlier restores or the hub called `name` may have used.
+fn next_lineage(name: &str, source: &Descriptor, layout: &Layout, backups: &Backups) -> u64 {
+    let related = layout.hubs.iter().filter(|it| it.name == name || it.name == source.hub.name);
+    let siblings = backups.restores.iter().filter(|job| job.origin.archive == source.archive);
+    let leap = if source.cluster == backups.cluster { 1 } else { LINEAGE_LEAP };
+    let known = related.map(|it| layout.next_lineage(it, &[]).0).chain(siblings.map(|job| job.origin.lineage + 1));
+    known.fold(source.lineage.max(source.recovered_lineage) + leap, u64::max)
 }

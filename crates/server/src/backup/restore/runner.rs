@@ -10,10 +10,10 @@ use archive::stage::{Meter, found_hub};
 use engine::catalog::backup::{Founding, RestoreJob, RestoreStage, RestoreStep};
 use engine::catalog::{Refusal, Reply};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
-use engine::partition::maintenance::{AdoptLineage, Barrier, Operation};
+use engine::partition::maintenance::AdoptLineage;
 use tokio::sync::Mutex;
 
-use crate::backup::{BackupError, BackupService, SURVEY_EVERY, manage, sources};
+use crate::backup::{BackupError, BackupService, SURVEY_EVERY, sources};
 use crate::node::access::audited;
 use crate::observe::codes;
 
@@ -22,8 +22,6 @@ const FOUNDER_TIMEOUTS: u32 = 3;
 /// Staging starts over after a store outage, until this attempt has failed.
 const ATTEMPTS_MAX: u64 = 3;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
-const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
 
 impl BackupService {
     pub(in crate::backup) async fn run_restores(&self) {
@@ -44,10 +42,11 @@ impl BackupService {
         let is_obsolete = |job: &&RestoreJob| {
             job.node != me || matches!(job.stage(), RestoreStage::Aborting | RestoreStage::Failed)
         };
-        let prefixes: Vec<String> =
-            jobs.iter().filter(is_obsolete).map(|job| format!("hub-{}-", job.id)).collect();
-        if !prefixes.is_empty() {
-            sources::remove_staged(&self.node, |name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+        // A recovery of the restored hub stages later lineages in the same directory.
+        let pattern = |job: &RestoreJob| (format!("hub-{}-", job.id), format!("-lineage-{}.", job.origin.lineage));
+        let obsolete: Vec<_> = jobs.iter().filter(is_obsolete).map(pattern).collect();
+        if !obsolete.is_empty() {
+            sources::remove_staged(&self.node, |name| obsolete.iter().any(|(hub, lineage)| name.starts_with(hub) && name.contains(lineage)));
         }
         let mut outcome = Ok(());
         for job in jobs {
@@ -144,8 +143,9 @@ impl BackupService {
         let (archive, _) = self.bucket(&origin.url)?.open(&origin.archive).await?;
         let owner = job.hub.owner.clone().unwrap_or_default();
         let mut adopted = AdoptLineage { lineage: origin.lineage, owner, ..AdoptLineage::default() };
+        let mut needs_fence = false;
         if job.replaces != 0 {
-            self.freeze_replaced(job).await?;
+            needs_fence = !Box::pin(self.freeze_replaced(job)).await?;
             if let Some(lease) = self.node.leases().await?.into_iter().find(|lease| lease.hub == job.replaces)
             {
                 (adopted.lease, adopted.app) = (lease.given().0 + 1, lease.app);
@@ -160,38 +160,16 @@ impl BackupService {
             let _writing = writing;
             Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted).await?)
         };
-        self.staging(&archive, work).await
-    }
-
-    /// Deleting the old hub is no fence, because other nodes learn of it late. A freeze in its own logs is one.
-    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
-        let (view, hub) = self.node.current_hub(&job.hub.name).await?;
-        if view.id.0 != job.replaces {
-            return Err(BackupError::Refused(format!("another task hub has taken the name {:?}", view.name)));
-        }
-        hub.maintain_all(&Operation::Freeze(job.freeze_reason())).await?;
-        if view.backup.is_enabled() {
-            drop(
-                tokio::time::timeout(
-                    LAST_UPLOAD_WAIT,
-                    manage::archive_barrier(&view, &hub, Barrier::default()),
-                )
-                .await,
-            );
-        }
-        Ok(())
+let founding = self.staging(&archive, work).await?;
+if needs_fence { Box::pin(self.fence_replaced(job)).await?; }
+Ok(founding)
     }
 
     async fn close(&self, job: &RestoreJob) -> Result<(), BackupError> {
         let hubs = self.node.hubs().await?;
-        if let Some(old) = hubs.iter().find(|hub| hub.id.0 == job.replaces && hub.deleted.is_none()) {
-            self.node
-                .current_hub(&old.name)
-                .await?
-                .1
-                .maintain_all(&Operation::Thaw(job.freeze_reason()))
-                .await?;
-        }
+        if hubs.iter().any(|hub| hub.id.0 == job.replaces && hub.name == job.hub.name && hub.deleted.is_none()) {
+Box::pin(self.thaw_replaced(job)).await?;
+}
         self.step(job, RestoreStep::Close(())).await.map(drop)
     }
 }

@@ -1,0 +1,136 @@
+//! Builds the first table of a recovered partition. The sources are only read.
+//!
+//! The caller takes the rows with [`copy_replica`] or [`Source::stage`](super::Source::stage), calls [`replay_tail`],
+//! and [`adopt`]s the table once the catalog has computed the channel repairs.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::catalog::backup::CutPoint;
+use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
+use engine::id::LogId;
+use engine::partition::command::Entry;
+use engine::partition::{maintenance, view};
+use platform::Disk;
+use prost::Message;
+use storage::tables::{Applied, Tables, snapshot};
+
+use super::{Entries, Meter, StagedTable, table};
+use crate::objects::LogEntry;
+use crate::partition_log::PartitionLog;
+use crate::{Archive, Error};
+
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Contiguous entries of a sealed replica's log, committed or not.
+#[derive(Clone, PartialEq, Message)]
+pub struct SealedLog {
+    /// The index of the first entry.
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    /// Raft's own entries have no data.
+    #[prost(message, repeated, tag = "2")]
+    pub entries: Vec<LogEntry>,
+}
+
+impl SealedLog {
+    fn get(&self, index: u64) -> Option<&LogEntry> {
+        self.entries.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
+    }
+
+    /// The entries from `first` on, ending with the one that reaches `bytes_max`.
+    #[must_use]
+    pub fn page(&self, first: u64, bytes_max: usize) -> Self {
+        let mut bytes = 0;
+        let entries = (first..=u64::MAX).map_while(|index| self.get(index)).take_while(|entry| {
+            let has_space = bytes < bytes_max;
+            bytes += entry.encoded_len();
+            has_space
+        });
+        Self { first, entries: entries.cloned().collect() }
+    }
+}
+
+/// The newest position at or before `index` to which one partition can be restored, whatever the others hold.
+pub async fn archived_point(archive: &Archive, partition: u32, index: u64) -> Result<Option<CutPoint>, Error> {
+    let (mut log, mut before) = (PartitionLog::load(archive, partition).await?, index);
+    while let Some(end) = log.at_or_before(before).await? {
+        if let Some(snapshot) = log.snapshot_for(&end) {
+            return Ok(Some(CutPoint { snapshot, index: end.index }));
+        }
+        before = end.run - 1;
+    }
+    Ok(None)
+}
+
+/// The last entry to which one partition can be restored.
+pub async fn last_archived(archive: &Archive, partition: u32) -> Result<Option<LogId>, Error> {
+    if crate::writer::is_forked(archive).await? {
+        return Err(Error::Forked(format!("archive {}", archive.id)));
+    }
+    let Some(CutPoint { index, .. }) = archived_point(archive, partition, u64::MAX).await? else { return Ok(None) };
+    let meter = Meter::default();
+    let mut entries = Entries::open(archive, partition, (index - 1, index), &meter).await?;
+    Ok(entries.next_entry().await?.map(|(id, _)| id))
+}
+
+/// Copies the closed table file of a sealed replica to `to`, replacing any other, and verifies every row.
+pub fn copy_replica(disk: &Arc<dyn Disk>, from: &Path, to: &Path) -> Result<(), storage::Error> {
+    // Opening would create an empty table.
+    if matches!(disk.exists(from), Ok(false)) {
+        let why = "the recovery continues from its rows".to_owned();
+        return Err(storage::Error::Missing { path: from.to_owned(), why });
+    }
+    let mut rows = snapshot::Rows::of(&Arc::new(Tables::open(Arc::clone(disk), from, table::options())?))?;
+    let mut copy = snapshot::SnapshotWriter::begin(Arc::clone(disk), to, table::options())?;
+    while let Some(page) = Some(rows.page(PAGE_BYTES)?).filter(|page| !page.is_empty()) {
+        copy.put(page)?;
+    }
+    let Applied { term, index, .. } = rows.applied();
+    drop(copy.finish(Applied { term, index, ..Applied::default() }, rows.totals())?);
+    snapshot::adopt(&**disk, to)
+}
+
+/// Durably applies the selected entries: those of `base` through `base_through`, then those of `tail`.
+pub fn replay_tail(
+    table: &mut StagedTable,
+    part: &PartitionRecovery,
+    (base, tail): (&SealedLog, &SealedLog),
+) -> Result<CursorReport, Error> {
+    let selected = &part.selected;
+    let replay_through = |table: &mut StagedTable, last: u64| {
+        for index in table.applied().index + 1..=last {
+            let unusable = |why: &str| Error::Inconsistent(format!("entry {index} of the sealed log: {why}"));
+            let log = if index <= selected.base_through { base } else { tail };
+            let LogEntry { term, data } = log.get(index).ok_or_else(|| unusable("it is missing"))?;
+            let entry = (!data.is_empty()).then(|| Entry::decode(data.clone())).transpose();
+            let entry = entry.map_err(|why| unusable(&why.to_string()))?;
+            table.replay(LogId { term: *term, index }, entry.as_ref())?;
+        }
+        table.view(maintenance::cursors)
+    };
+    let committed = replay_through(table, selected.commit)?;
+    let complete_until = Some(table.view(view::meta)?.at.into());
+    let mut cursors = replay_through(table, selected.last.index)?;
+    for channel in &mut cursors {
+        channel.committed = committed.iter().find(|it| it.peer == channel.peer).map_or(0, |it| it.sent);
+    }
+    check_position(table, part)?;
+    table.checkpoint()?;
+    Ok(CursorReport { partition: part.partition, cursors, complete_until })
+}
+
+/// Durably appends the entry that starts the new lineage to a table that [`replay_tail`] has finished.
+pub fn adopt(table: StagedTable, job: &RecoveryJob, part: &PartitionRecovery) -> Result<AdoptedTable, Error> {
+    check_position(&table, part)?;
+    Ok(AdoptedTable { partition: part.partition, digest: table.adopt(job.adoption(part), part.selected.term)? })
+}
+
+fn check_position(table: &StagedTable, part: &PartitionRecovery) -> Result<(), Error> {
+    let (found, selected) = (table.applied(), LogId::from(part.selected.last));
+    if found == selected {
+        Ok(())
+    } else {
+        Err(Error::Inconsistent(format!("the staged table ends at entry {found} instead of {selected}")))
+    }
+}
