@@ -28,6 +28,7 @@ mod limits;
 mod node;
 mod partitions;
 mod problem;
+mod recoveries;
 mod recovery;
 mod schedules;
 mod search;
@@ -50,6 +51,7 @@ pub use limits::*;
 pub use node::*;
 pub use partitions::*;
 pub use problem::*;
+pub use recoveries::*;
 pub use recovery::*;
 pub use schedules::*;
 pub use search::*;
@@ -76,6 +78,7 @@ pub fn operations() -> Vec<Operation> {
         limits::operations(),
         node::operations(),
         partitions::operations(),
+        recoveries::operations(),
         recovery::operations(),
         schedules::operations(),
         search::operations(),

@@ -94,7 +94,9 @@ impl Bucket {
         let path = format!("archives/{id}");
         let (descriptor, _) = self.read::<Descriptor>(&path).await?;
         let (lineage, partitions) = (descriptor.lineage, descriptor.hub.partitions);
-        if !(1..=engine::catalog::PARTITIONS_MAX).contains(&partitions) || u32::try_from(lineage.max(descriptor.recovered_lineage)).is_err() {
+        if !(1..=engine::catalog::PARTITIONS_MAX).contains(&partitions)
+            || u32::try_from(lineage.max(descriptor.recovered_lineage)).is_err()
+        {
             return Err(Error::corrupt(
                 &path,
                 format!("it names {partitions} partitions of lineage {lineage}"),

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::catalog::placement::{self, Absent, Cluster, Level, NotPlaced, Passed, Requirements};
+use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{
     self, ClusterSettings, HubView, NodeView, Placed, PlacementPolicy, PlacementView, Survive,
 };
-use engine::catalog::recovery::RecoveryJob;
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 
 /// The replication requirements of a new hub.
@@ -100,7 +100,8 @@ impl Layout {
     /// Every node that may have a replica of these groups. Membership lags behind placement, so any node may.
     pub fn possible_holders(&self, groups: impl Iterator<Item = (HubId, PartitionId)>) -> BTreeSet<NodeId> {
         let placements = groups.filter_map(|(hub, partition)| self.placement(hub, partition));
-        let placed = placements.flat_map(|it| it.replicas.iter().map(|it| it.node).chain(it.left.iter().copied()));
+        let placed =
+            placements.flat_map(|it| it.replicas.iter().map(|it| it.node).chain(it.left.iter().copied()));
         self.nodes.iter().map(|node| node.id).chain(placed).collect()
     }
 

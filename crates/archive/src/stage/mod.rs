@@ -186,7 +186,9 @@ pub async fn found_hub(
         Ok(())
     })
     .await?;
-    let digests =
-        paths.iter().map(|path| StagedTable::open(disk, path)?.adopt(Operation::Adopt(adopted.clone()), 0)).collect::<Result<_, _>>()?;
+    let digests = paths
+        .iter()
+        .map(|path| StagedTable::open(disk, path)?.adopt(Operation::Adopt(adopted.clone()), 0))
+        .collect::<Result<_, _>>()?;
     Ok(Founding { adopted, digests })
 }

@@ -52,7 +52,11 @@ impl SealedLog {
 }
 
 /// The newest position at or before `index` to which one partition can be restored, whatever the others hold.
-pub async fn archived_point(archive: &Archive, partition: u32, index: u64) -> Result<Option<CutPoint>, Error> {
+pub async fn archived_point(
+    archive: &Archive,
+    partition: u32,
+    index: u64,
+) -> Result<Option<CutPoint>, Error> {
     let (mut log, mut before) = (PartitionLog::load(archive, partition).await?, index);
     while let Some(end) = log.at_or_before(before).await? {
         if let Some(snapshot) = log.snapshot_for(&end) {
@@ -68,7 +72,9 @@ pub async fn last_archived(archive: &Archive, partition: u32) -> Result<Option<L
     if crate::writer::is_forked(archive).await? {
         return Err(Error::Forked(format!("archive {}", archive.id)));
     }
-    let Some(CutPoint { index, .. }) = archived_point(archive, partition, u64::MAX).await? else { return Ok(None) };
+    let Some(CutPoint { index, .. }) = archived_point(archive, partition, u64::MAX).await? else {
+        return Ok(None);
+    };
     let meter = Meter::default();
     let mut entries = Entries::open(archive, partition, (index - 1, index), &meter).await?;
     Ok(entries.next_entry().await?.map(|(id, _)| id))
@@ -123,7 +129,10 @@ pub fn replay_tail(
 /// Durably appends the entry that starts the new lineage to a table that [`replay_tail`] has finished.
 pub fn adopt(table: StagedTable, job: &RecoveryJob, part: &PartitionRecovery) -> Result<AdoptedTable, Error> {
     check_position(&table, part)?;
-    Ok(AdoptedTable { partition: part.partition, digest: table.adopt(job.adoption(part), part.selected.term)? })
+    Ok(AdoptedTable {
+        partition: part.partition,
+        digest: table.adopt(job.adoption(part), part.selected.term)?,
+    })
 }
 
 fn check_position(table: &StagedTable, part: &PartitionRecovery) -> Result<(), Error> {

@@ -48,8 +48,8 @@ impl StagedTable {
 
     /// The last entry in the rows.
     pub fn applied(&self) -> LogId {
- self.applied
- }
+        self.applied
+    }
 
     /// Runs one of the engine's views, loading the rows that it needs.
     pub fn view<T>(&mut self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> Result<T, Error> {
@@ -94,7 +94,10 @@ impl StagedTable {
     /// Appends the entry that starts a new lineage. Its term exceeds `highest_term`. Returns the state digest.
     pub(super) fn adopt(mut self, operation: Operation, highest_term: u64) -> Result<u64, Error> {
         let leap = if mutants::active("founding-term-not-raised") { 1 } else { TERM_LEAP };
-        let id = LogId { term: self.applied.term.max(highest_term).saturating_add(leap), index: self.applied.index + 1 };
+        let id = LogId {
+            term: self.applied.term.max(highest_term).saturating_add(leap),
+            index: self.applied.index + 1,
+        };
         // An empty learner rejects a leader whose term is further ahead.
         if u32::try_from(id.term).is_err() {
             return Err(Error::Inconsistent(format!("Raft term {} is too high for a new lineage", id.term)));

@@ -242,7 +242,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         hub,
         started: time(10).into(),
         keep_days: 7,
-recovered_lineage: 0,
+        recovered_lineage: 0,
     };
     wait(store.bucket().describe(descriptor)).unwrap();
     let leaders = std::array::from_fn(|partition| {

@@ -25,6 +25,7 @@ mod openapi;
 pub(crate) mod permits;
 mod problem;
 mod queued;
+mod recoveries;
 mod route_table;
 mod routes;
 mod schedules;

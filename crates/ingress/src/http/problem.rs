@@ -211,6 +211,11 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::NO_RESTORE_POINT, StatusCode::NOT_FOUND),
     (&codes::BACKUP_TASK_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::RESTORE_NOT_FOUND, StatusCode::NOT_FOUND),
+    (&codes::RECOVERY_NOT_NEEDED, StatusCode::CONFLICT),
+    (&codes::RECOVERY_REFUSED, StatusCode::CONFLICT),
+    (&codes::RECOVERY_PLAN_STALE, StatusCode::CONFLICT),
+    (&codes::RECOVERY_NO_SOURCE, StatusCode::CONFLICT),
+    (&codes::RECOVERY_NOT_FOUND, StatusCode::NOT_FOUND),
 ];
 
 fn status(code: &Code) -> StatusCode {

@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::commands::consent::Consent;
 use crate::commands::hint_dry_run;
 use crate::commands::node::hint_cached;
+use crate::commands::recovery::recover::Recover;
 use crate::commands::recovery::replicas::{Dump, Restart};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Look, cell, column, wide};
@@ -61,6 +62,8 @@ pub(crate) enum Partition {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Recover partitions that have permanently lost their quorum. May lose acknowledged writes
+    Recover(Recover),
     /// Discard a replica and rebuild it from the others, on the same node or another
     Rebuild {
         /// Task hub name
@@ -160,6 +163,7 @@ impl Partition {
             Self::Show { name, partition: None } => return list(&client, &name, global).await,
             Self::Show { name, partition: Some(partition) } => (api::show_partition(&name, partition), false),
             Self::Resolve(resolve) => return resolve.run(&client, global).await,
+            Self::Recover(recover) => return recover.run(global).await,
             Self::Dump(dump) => return dump.run(global).await,
             Self::Restart(restart) => return restart.run(global).await,
             Self::MoveLeader { name, partition, to } => {

@@ -81,8 +81,9 @@ impl BackupService {
     }
 
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {
-let placements = self.node.placements(view.id).await?;
-let recovered_lineage = placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
+        let placements = self.node.placements(view.id).await?;
+        let recovered_lineage =
+            placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
         let descriptor = Descriptor {
             archive: view.backup.archive.clone(),
             cluster: self.node.backups().await?.cluster,
@@ -90,7 +91,7 @@ let recovered_lineage = placements.iter().filter_map(|it| it.founded).map(|it| i
             hub: definition(view, &self.node.leases().await?),
             started: self.now().into(),
             keep_days: view.backup.keep_days,
-recovered_lineage,
+            recovered_lineage,
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }

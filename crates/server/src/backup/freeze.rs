@@ -43,18 +43,22 @@ impl BackupService {
         self.require_edition().await?;
         // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
         let jobs = self.node.backups().await?.restores;
-let recoveries = self.node.recoveries().await?;
+        let recoveries = self.node.recoveries().await?;
         let (view, hub) = self.node.current_hub(name).await?;
         let reasons: BTreeSet<String> =
             hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
         if reasons.contains(FROZEN_SUPERSEDED) {
             return Err(BackupError::Superseded(name.to_owned()));
         }
-        if let Some(reason) = reasons.iter().find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason)) {
-            let next = RecoveryJob::frozen_by(reason).map(|id| format!("`outlast recovery show {id}` gives the next step"));
+        if let Some(reason) = reasons
+            .iter()
+            .find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason))
+        {
+            let next = RecoveryJob::frozen_by(reason)
+                .map(|id| format!("`outlast recovery show {id}` gives the next step"));
             return Err(BackupError::Refused(format!(
                 "task hub {name:?} is frozen by {reason}, which is still running; {}",
-next.as_deref().unwrap_or("wait for it or cancel it")
+                next.as_deref().unwrap_or("wait for it or cancel it")
             )));
         }
         let (is_restored, mut under_replicated) = (reasons.contains(FROZEN_RESTORED), 0);

@@ -223,7 +223,7 @@ impl BackupService {
         let mut point = self.restore_point(&Selector { at: Some(at), ..request.selector.clone() }).await?;
         // A cut can retreat, and entries can share a time. Either could omit the instance's last turn.
         let lineages = point.archive.lineage..=point.archive.lineage.max(point.descriptor.recovered_lineage);
-if lineages.contains(&purge.lineage) && request.selector.archive.is_none() {
+        if lineages.contains(&purge.lineage) && request.selector.archive.is_none() {
             let position = &mut point.cut.points[request.id.partition(point.archive.partitions).0 as usize];
             position.index = position.index.max(purge.index.saturating_sub(1));
         }

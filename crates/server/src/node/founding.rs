@@ -40,7 +40,7 @@ pub fn founding_index(
 /// Whether a replica is a first voter of its lineage and has no Raft log yet.
 pub fn is_founding(spec: &ReplicaSpec, log: Option<&GroupLog>) -> bool {
     let has_no_log = log.is_none_or(|log| log.state.is_none()) || mutants::active("founded-at-every-start");
-spec.voters.contains(&spec.replica) && has_no_log
+    spec.voters.contains(&spec.replica) && has_no_log
 }
 
 /// Opens the Raft group of a table that is at `applied`, or founds it if the replica has a [`founding_index`].
@@ -53,8 +53,6 @@ pub fn open_group(
     match founding {
         None => Ok(Group::open(config, log, applied)?),
         Some(index) if index == applied.index => Ok(Group::found(config, log.as_ref(), applied)?),
-        Some(_) => {
-            Err(Halt::Damaged(format!("{} is not the table that was staged", table.display())))
-        }
+        Some(_) => Err(Halt::Damaged(format!("{} is not the table that was staged", table.display()))),
     }
 }

@@ -47,7 +47,11 @@ impl Hub {
     }
 
     /// A page of a partition's parked messages; empty at the end.
-    pub(crate) async fn parked(&self, partition: PartitionId, after: ParkedId) -> Result<Vec<ParkedMessage>, Unavailable> {
+    pub(crate) async fn parked(
+        &self,
+        partition: PartitionId,
+        after: ParkedId,
+    ) -> Result<Vec<ParkedMessage>, Unavailable> {
         match self.question(partition, Query::Parked(after)).await? {
             QueryResult::Parked(messages) => Ok(messages),
             _ => Err(mismatch()),

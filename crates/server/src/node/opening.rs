@@ -141,7 +141,7 @@ impl Node {
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
         let lineage = Origin::lineage_of(with.0.as_ref().and_then(|links| links.origin.as_ref()));
-let lineage = seated.founded.map_or(lineage, |founded| Lineage(founded.lineage));
+        let lineage = seated.founded.map_or(lineage, |founded| Lineage(founded.lineage));
         let key = group_key((hub, partition), lineage, seated.replica);
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(

@@ -146,7 +146,7 @@ impl Partition {
         }
         let machine = self.machine;
         let mut found = self.see(|rows| machine.outbox(rows, to, after, limit))?;
-let to_lineage = self.peer_lineage(to)?;
+        let to_lineage = self.peer_lineage(to)?;
         found.retain(|(sequence, _)| *sequence <= released);
         // As much as an entry of the other partition may hold, and at least one.
         let mut bytes = 0_usize;

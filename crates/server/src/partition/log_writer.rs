@@ -126,7 +126,11 @@ impl SharedLog {
     pub async fn read(&self, group: GroupKey) -> Result<Option<GroupLog>, storage::Error> {
         let (reply, log) = oneshot::channel();
         self.send(Job::Read(group, reply));
-        log.await.map_err(|_| storage::Error::Io { doing: "read", path: "the WAL".into(), source: std::io::Error::other("it is closed") })?
+        log.await.map_err(|_| storage::Error::Io {
+            doing: "read",
+            path: "the WAL".into(),
+            source: std::io::Error::other("it is closed"),
+        })?
     }
 
     pub(crate) fn pulse(&self) -> &Pulse {

@@ -206,7 +206,9 @@ impl Partition {
             leader.hold(place.index, AwaitingCommit::Settle(ticket, settled));
         }
         match acknowledged {
-            Some((from, lineage, upto)) if lineage == self.peer_lineage(from)? => self.on_acknowledged(from, upto, outputs),
+            Some((from, lineage, upto)) if lineage == self.peer_lineage(from)? => {
+                self.on_acknowledged(from, upto, outputs)
+            }
             Some(_) | None => Ok(()),
         }
     }

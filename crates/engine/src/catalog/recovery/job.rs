@@ -57,6 +57,7 @@ pub enum Resolution {
 
 /// A recorded [`Resolution`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub struct DataLossDecision {
     /// What was decided.
     #[prost(enumeration = "Resolution", tag = "1")]
@@ -317,7 +318,8 @@ impl RecoveryJob {
 
     /// Whether a freeze reason belongs to a recovery that has ended, also if its receipt is gone from `jobs`.
     pub fn has_released(jobs: &[Self], reason: &str) -> bool {
-        let has_ended = |id| jobs.iter().find(|job| job.id >= id).is_some_and(|job| job.id > id || !job.is_running());
+        let has_ended =
+            |id| jobs.iter().find(|job| job.id >= id).is_some_and(|job| job.id > id || !job.is_running());
         Self::frozen_by(reason).is_some_and(has_ended)
     }
 

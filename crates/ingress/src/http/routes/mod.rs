@@ -17,8 +17,8 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, entities, feed, leases, queued, schedules, session, singletons, specification,
-    upgrade,
+    access, backup, cluster, entities, feed, leases, queued, recoveries, schedules, session, singletons,
+    specification, upgrade,
 };
 
 /// The routes of the admin API, one line per handler module.
@@ -36,6 +36,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         feed::routes::routes(),
         leases::routes::routes(),
         queued::routes(),
+        recoveries::routes(),
         actions::routes(),
         hubs::routes(),
         instances::routes(),

@@ -65,8 +65,10 @@ impl BackupService {
             ..wanted
         };
         let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
-if let Some(old) = replaced { warnings.extend(Box::pin(self.check_replaceable(old, &layout)).await?); }
-let lineage = next_lineage(name, source, &layout, &backups);
+        if let Some(old) = replaced {
+            warnings.extend(Box::pin(self.check_replaceable(old, &layout)).await?);
+        }
+        let lineage = next_lineage(name, source, &layout, &backups);
         let inherited = replaced.map(|old| &old.backup).filter(|config| config.generation > 0);
         let job = RestoreJob {
             hub,
@@ -92,10 +94,7 @@ let lineage = next_lineage(name, source, &layout, &backups);
     }
 
     /// Returns the hub to be replaced.
-    fn check_target<'a>(
-        target: &Target,
-        layout: &'a Layout,
-    ) -> Result<Option<&'a HubView>, BackupError> {
+    fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, BackupError> {
         let (Target::New(name) | Target::Replace(name)) = target;
         match (target, layout.hubs.iter().find(|hub| hub.name == *name)) {
             (_, Some(hub)) if hub.deleted.is_some() => Err(HubError::Deleted(name.clone()).into()),
@@ -181,6 +180,7 @@ fn next_lineage(name: &str, source: &Descriptor, layout: &Layout, backups: &Back
     let related = layout.hubs.iter().filter(|it| it.name == name || it.name == source.hub.name);
     let siblings = backups.restores.iter().filter(|job| job.origin.archive == source.archive);
     let leap = if source.cluster == backups.cluster { 1 } else { LINEAGE_LEAP };
-    let known = related.map(|it| layout.next_lineage(it, &[]).0).chain(siblings.map(|job| job.origin.lineage + 1));
+    let known =
+        related.map(|it| layout.next_lineage(it, &[]).0).chain(siblings.map(|job| job.origin.lineage + 1));
     known.fold(source.lineage.max(source.recovered_lineage) + leap, u64::max)
 }

@@ -46,7 +46,11 @@ impl BackupService {
     }
 
     /// Checks that the hub can be stopped. Returns a warning if that takes a fence.
-    pub(super) async fn check_replaceable(&self, view: &HubView, layout: &Layout) -> Result<Option<String>, BackupError> {
+    pub(super) async fn check_replaceable(
+        &self,
+        view: &HubView,
+        layout: &Layout,
+    ) -> Result<Option<String>, BackupError> {
         let (Outage { partitions, lost }, name) = (self.outage(view, layout).await?, &view.name);
         let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(" ");
         if partitions.is_empty() || !self.node.is_one_of_several() {
@@ -64,7 +68,11 @@ impl BackupService {
     }
 
     /// Commits an operation in every partition that has a quorum, and returns the others.
-    async fn maintain_available(&self, job: &RestoreJob, operation: &Operation) -> Result<(HubView, Outage), BackupError> {
+    async fn maintain_available(
+        &self,
+        job: &RestoreJob,
+        operation: &Operation,
+    ) -> Result<(HubView, Outage), BackupError> {
         let (view, hub) = self.node.current_hub(&job.hub.name).await?;
         if view.id.0 != job.replaces {
             return Err(BackupError::Refused(format!("another task hub has taken the name {:?}", view.name)));
@@ -81,7 +89,13 @@ impl BackupService {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if view.backup.is_enabled() && outage.partitions.is_empty() {
             let (_, hub) = self.node.current_hub(&view.name).await?;
-            drop(tokio::time::timeout(LAST_UPLOAD_WAIT, manage::archive_barrier(&view, &hub, Barrier::default())).await);
+            drop(
+                tokio::time::timeout(
+                    LAST_UPLOAD_WAIT,
+                    manage::archive_barrier(&view, &hub, Barrier::default()),
+                )
+                .await,
+            );
         }
         Ok(outage.partitions.is_empty())
     }

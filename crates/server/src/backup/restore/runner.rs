@@ -43,10 +43,13 @@ impl BackupService {
             job.node != me || matches!(job.stage(), RestoreStage::Aborting | RestoreStage::Failed)
         };
         // A recovery of the restored hub stages later lineages in the same directory.
-        let pattern = |job: &RestoreJob| (format!("hub-{}-", job.id), format!("-lineage-{}.", job.origin.lineage));
+        let pattern =
+            |job: &RestoreJob| (format!("hub-{}-", job.id), format!("-lineage-{}.", job.origin.lineage));
         let obsolete: Vec<_> = jobs.iter().filter(is_obsolete).map(pattern).collect();
         if !obsolete.is_empty() {
-            sources::remove_staged(&self.node, |name| obsolete.iter().any(|(hub, lineage)| name.starts_with(hub) && name.contains(lineage)));
+            sources::remove_staged(&self.node, |name| {
+                obsolete.iter().any(|(hub, lineage)| name.starts_with(hub) && name.contains(lineage))
+            });
         }
         let mut outcome = Ok(());
         for job in jobs {
@@ -160,16 +163,21 @@ impl BackupService {
             let _writing = writing;
             Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted).await?)
         };
-let founding = self.staging(&archive, work).await?;
-if needs_fence { Box::pin(self.fence_replaced(job)).await?; }
-Ok(founding)
+        let founding = self.staging(&archive, work).await?;
+        if needs_fence {
+            Box::pin(self.fence_replaced(job)).await?;
+        }
+        Ok(founding)
     }
 
     async fn close(&self, job: &RestoreJob) -> Result<(), BackupError> {
         let hubs = self.node.hubs().await?;
-        if hubs.iter().any(|hub| hub.id.0 == job.replaces && hub.name == job.hub.name && hub.deleted.is_none()) {
-Box::pin(self.thaw_replaced(job)).await?;
-}
+        if hubs
+            .iter()
+            .any(|hub| hub.id.0 == job.replaces && hub.name == job.hub.name && hub.deleted.is_none())
+        {
+            Box::pin(self.thaw_replaced(job)).await?;
+        }
         self.step(job, RestoreStep::Close(())).await.map(drop)
     }
 }

@@ -30,7 +30,9 @@ impl LocalState for Node {
     }
 
     fn may_open(&self, (hub, partition): Group) -> bool {
-        self.seats.get(hub, partition).is_none() && !self.hearing.is_broken(hub, partition) && self.hearing.ended.key_of((hub, partition)).is_none()
+        self.seats.get(hub, partition).is_none()
+            && !self.hearing.is_broken(hub, partition)
+            && self.hearing.ended.key_of((hub, partition)).is_none()
     }
 
     fn hosted_replicas(&self) -> Vec<GroupKey> {

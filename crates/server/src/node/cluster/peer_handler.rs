@@ -120,7 +120,7 @@ impl PeerHandler {
             on_disk: Mutex::default(),
             broken: Mutex::default(),
             suspects: CorruptReplicas::default(),
-ended: EndedReplicas::default(),
+            ended: EndedReplicas::default(),
         }
     }
 

@@ -124,7 +124,7 @@ impl<'a> Driver<'a> {
             Action::Configure(layout) => {
                 node.hearing.leasing.know(&layout);
                 node.gateway().agreed().hear(layout.charter.edition());
-Box::pin(node.quarantine_old_lineages(&layout)).await;
+                Box::pin(node.quarantine_old_lineages(&layout)).await;
             }
             Action::Register(about) => {
                 let (id, refusal) = (about.id, node.register(about).await?.err());

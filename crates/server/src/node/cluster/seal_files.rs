@@ -53,7 +53,12 @@ impl SealFiles {
 
     /// Seals a replica whose table file is closed. `log` is `None` if it is corrupt, and `known` is the damage that
     /// the replica showed while it ran.
-    pub fn seal(&self, (node, key): (NodeId, GroupKey), log: Option<&GroupLog>, known: Condition) -> io::Result<Evidence> {
+    pub fn seal(
+        &self,
+        (node, key): (NodeId, GroupKey),
+        log: Option<&GroupLog>,
+        known: Condition,
+    ) -> io::Result<Evidence> {
         let compacted = log.map(replication::Group::compacted).unwrap_or_default();
         let opened = snapshot::open(Arc::clone(&self.disk), &self.table, compacted.index, Options::default());
         let rows = match opened.and_then(|tables| tables.applied()) {
@@ -61,7 +66,8 @@ impl SealFiles {
             rows => rows.ok(),
         };
         let has_rows = rows.is_some() && known != Condition::RowsDamaged;
-        let rows = rows.unwrap_or(Applied { term: compacted.term, index: compacted.index, meta: Bytes::new() });
+        let rows =
+            rows.unwrap_or(Applied { term: compacted.term, index: compacted.index, meta: Bytes::new() });
         let entries = log.and_then(|log| replication::stored::entries(key, log).ok()).unwrap_or_default();
         let described = log.and_then(|log| evidence::of_log(node, key, log, &rows).ok());
         let has_log = described.is_some() && known != Condition::LogDamaged;
@@ -112,7 +118,8 @@ impl SealFiles {
         let file = self.disk.open(path, Mode::Read)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
         file.read_at(&mut bytes, 0)?;
-        let intact = bytes.split_at_checked(blake3::OUT_LEN).filter(|(hash, body)| blake3::hash(body) == **hash);
+        let intact =
+            bytes.split_at_checked(blake3::OUT_LEN).filter(|(hash, body)| blake3::hash(body) == **hash);
         let message = intact.and_then(|(_, body)| M::decode(body).ok());
         message.ok_or_else(|| io::Error::other(format!("{} is corrupt", path.display())))
     }

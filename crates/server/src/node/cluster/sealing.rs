@@ -91,7 +91,8 @@ impl Node {
     /// Fails if a replica must not open because its lineage is fenced or sealed, or another is still stored here.
     pub(in crate::node) fn check_lineage(&self, key: GroupKey) -> Result<(), Halt> {
         let (group, lineage, ended) = (place_of(key), Lineage(key.lineage), &self.hearing.ended);
-        let is_sealed = self.seal_files(group, lineage).is_sealed().map_err(|why| Halt::Storage(why.to_string()))?;
+        let is_sealed =
+            self.seal_files(group, lineage).is_sealed().map_err(|why| Halt::Storage(why.to_string()))?;
         let stored = self.recovered_of(|it| it == group && it.0 != CATALOG);
         if stored.iter().any(|other| other.lineage != key.lineage) {
             return Err(Halt::Storage("this node still stores another lineage of the partition".to_owned()));
@@ -110,7 +111,8 @@ impl Node {
         let open = self.seats.get(group.0, group.1).map(|(replica, _)| replica.key);
         let unopened = self.hearing.unopened().into_iter().map(|(key, _)| key);
         let all = self.hearing.ended.key_of(group).into_iter().chain(open).chain(unopened);
-        all.chain(self.recovered_of(|it| it == group)).find(|key| place_of(*key) == group && key.lineage < next.0)
+        all.chain(self.recovered_of(|it| it == group))
+            .find(|key| place_of(*key) == group && key.lineage < next.0)
     }
 
     /// Closes this node's replica of a lineage before `next`, if it has one.
@@ -124,7 +126,7 @@ impl Node {
         if let Some((replica, address)) = self.seats.find(key) {
             let tables = replica.tables();
             // Recorded before the wait, in case the caller is cancelled.
- ended.lock().entry(group).and_modify(|it| it.tables.clone_from(&tables));
+            ended.lock().entry(group).and_modify(|it| it.tables.clone_from(&tables));
             // Ends its leadership in order, which recalls its work items and wakes its waiters.
             address.send(Event::Stalled(true));
             self.release_replica(group).await;
@@ -183,7 +185,10 @@ impl Node {
     }
 
     /// The evidence of the ended replicas among `groups`. One that a fence has only closed is sealed first.
-    pub(in crate::node) async fn ended_evidence(&self, groups: &BTreeSet<Group>) -> io::Result<Vec<(GroupKey, Evidence)>> {
+    pub(in crate::node) async fn ended_evidence(
+        &self,
+        groups: &BTreeSet<Group>,
+    ) -> io::Result<Vec<(GroupKey, Evidence)>> {
         let mut found = Vec::new();
         for group in groups {
             if let Some(key) = self.hearing.ended.key_of(*group) {
@@ -204,8 +209,15 @@ impl Node {
             }
             let (hub, partition) = (group.0.0, group.1.0);
             match self.quarantine_replica(group, next).await {
-                Ok(()) => tracing::warn!(code = codes::REPLICA_QUARANTINED.id, hub, partition, "quarantined a replica of an old lineage"),
-                Err(error) => tracing::warn!(code = codes::RECOVERY_BLOCKED.id, hub, partition, %error, "cannot quarantine a replica"),
+                Ok(()) => tracing::warn!(
+                    code = codes::REPLICA_QUARANTINED.id,
+                    hub,
+                    partition,
+                    "quarantined a replica of an old lineage"
+                ),
+                Err(error) => {
+                    tracing::warn!(code = codes::RECOVERY_BLOCKED.id, hub, partition, %error, "cannot quarantine a replica")
+                }
             }
         }
     }
