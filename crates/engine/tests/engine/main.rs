@@ -21,6 +21,7 @@ mod placement;
 mod random;
 mod random_entities;
 mod recovery;
+mod recovery_jobs;
 mod scenarios;
 mod schedules;
 mod script;

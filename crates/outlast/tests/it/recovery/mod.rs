@@ -2,3 +2,4 @@
 
 mod diagnosis;
 mod offline;
+mod online;
