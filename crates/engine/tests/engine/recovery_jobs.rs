@@ -1,18 +1,19 @@
 //! The recovery job in the catalog, and the channel repairs that it applies to partitions.
 
 use engine::catalog::recovery::{
-    AdoptedTable, CursorReport, Founded, PartitionRecovery, RecoveryJob, RecoveryStage, RecoveryStep, SealReport,
-    Selection, Selections, Task, recoveries,
+    AdoptedTable, CursorReport, Founded, PartitionRecovery, RecoveryJob, RecoveryStage, RecoveryStep,
+    SealReport, Selection, Selections, Task, recoveries,
 };
 use engine::catalog::{self, Refusal, Reply};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::command::{AcknowledgeMessages, Command, Message, ReceiveMessages};
 use engine::partition::maintenance::{
-    self, ChannelRepair, Cursors, Operation, ParkedId, PeerRecovered, RecoverLineage, ResolveParked, Sequences,
+    self, ChannelRepair, Cursors, Operation, ParkedId, PeerRecovered, RecoverLineage, ResolveParked,
+    Sequences,
 };
 use engine::recovery::{Evidence, Loss, Position};
 
-use crate::catalog::{Machine as Catalog, Line};
+use crate::catalog::{Line, Machine as Catalog};
 use crate::script::Script;
 use crate::support::{Machine, Memory};
 
@@ -21,7 +22,11 @@ const OUTDATED: Reply = Reply::Refused(Refusal::PlanOutdated);
 fn cluster() -> Catalog {
     let mut catalog = Catalog::default();
     let nodes = ["register a join=1", "register b join=2", "register c join=3"];
-    for line in ["raise-edition 5"].into_iter().chain(nodes).chain(["create-hub orders partitions=2 nodes=1,2,3;1,2,3"]) {
+    for line in ["raise-edition 5"]
+        .into_iter()
+        .chain(nodes)
+        .chain(["create-hub orders partitions=2 nodes=1,2,3;1,2,3"])
+    {
         assert!(!matches!(catalog.apply(Line::of(line).command()), Reply::Refused(_)), "{line}");
     }
     catalog
@@ -89,13 +94,18 @@ fn a_node_that_returns_before_the_founding_restarts_the_selection() {
     assert_eq!(catalog.apply(job.update(RecoveryStep::Replicated(())).into()), OUTDATED);
     let placement = catalog.see(|rows| catalog::placement(rows, HubId(1), PartitionId(0)));
     assert_eq!(placement.founded, Some(Founded { lineage: 2, index: 16 }));
-    assert_eq!((placement.replicas[0].node, placement.first), (NodeId(2), vec![placement.replicas[0].replica]));
+    assert_eq!(
+        (placement.replicas[0].node, placement.first),
+        (NodeId(2), vec![placement.replicas[0].replica])
+    );
 }
 
 /// A partition with four unacknowledged events for itself in its outbox.
 fn sender() -> Machine {
     let (mut script, mut machine) = (Script::new(), Machine::new(Memory::Forgets));
-    for line in ["start a", "turn a", "answer a : send 1 b one ; send 2 c two ; send 3 d three ; send 4 e four"] {
+    for line in
+        ["start a", "turn a", "answer a : send 1 b one ; send 2 c two ; send 3 d three ; send 4 e four"]
+    {
         script.run(line);
     }
     (machine.store, machine.id.index) = (script.rows().collect(), 10);
@@ -110,7 +120,10 @@ fn tail_messages_that_the_peer_may_have_are_parked_until_resent_or_dropped() {
     assert_eq!(ChannelRepair::between(own, peer(2), Loss::Possible), None);
     assert_eq!(ChannelRepair::between(own, peer(4), Loss::Impossible), None);
     let repairs = Vec::from_iter(ChannelRepair::between(own, peer(6), Loss::Possible));
-    machine.apply(Operation::Recover(RecoverLineage { lineage: 2, lineages: vec![2], repairs, ..Default::default() }).into());
+    machine.apply(
+        Operation::Recover(RecoverLineage { lineage: 2, lineages: vec![2], repairs, ..Default::default() })
+            .into(),
+    );
 
     let parked = machine.ask(|rows| maintenance::parked_messages(rows, ParkedId::default()));
     assert_eq!(Vec::from_iter(parked.iter().map(|it| (it.id.sequence, &*it.target))), [(3, "d"), (4, "e")]);
@@ -131,9 +144,14 @@ fn only_the_new_lineage_of_a_recovered_peer_moves_the_cursors() {
     }
     for (from_lineage, moved) in [(1, 0), (2, 0), (3, 1)] {
         let messages = vec![Message::default()];
-        let receive = ReceiveMessages { from_lineage, to_lineage: 1, first: 1, messages, ..Default::default() };
+        let receive =
+            ReceiveMessages { from_lineage, to_lineage: 1, first: 1, messages, ..Default::default() };
         machine.apply(Command::ReceiveMessages(receive));
-        machine.apply(Command::AcknowledgeMessages(AcknowledgeMessages { from_lineage, upto: 1, ..Default::default() }));
+        machine.apply(Command::AcknowledgeMessages(AcknowledgeMessages {
+            from_lineage,
+            upto: 1,
+            ..Default::default()
+        }));
         let cursors = machine.ask(maintenance::cursors)[0];
         assert_eq!((cursors.received, cursors.acknowledged), (moved, moved), "lineage {from_lineage}");
     }

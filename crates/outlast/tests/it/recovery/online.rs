@@ -48,18 +48,26 @@ fn time(value: &Value) -> Timestamp {
 /// The creation time of each instance.
 fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
     let listed = run(server, &format!("--hub {hub} instance list --limit 1000"));
-    items(&listed["instances"]).iter().map(|it| (it["id"].as_str().unwrap().to_owned(), time(&it["created_at"]))).collect()
+    items(&listed["instances"])
+        .iter()
+        .map(|it| (it["id"].as_str().unwrap().to_owned(), time(&it["created_at"])))
+        .collect()
 }
 
 /// The nodes of each partition, once no replica moves or lags.
 fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
-    cluster.ask_until(0, &words("node list"), |it| items(&it["nodes"]).iter().all(|it| it["silent_since"].is_null()));
+    cluster.ask_until(0, &words("node list"), |it| {
+        items(&it["nodes"]).iter().all(|it| it["silent_since"].is_null())
+    });
     cluster.ask_until(0, &words("cluster plan"), |it| it["moves"] == json!([]));
     let is_settled = |partition: &Value| {
         let (replicas, voters) = (items(&partition["replicas"]), items(&partition["voters"]));
-        replicas.len() == voters.len() && replicas.iter().all(|it| voters.contains(&it["replica"]) && it["lag"] == 0)
+        replicas.len() == voters.len()
+            && replicas.iter().all(|it| voters.contains(&it["replica"]) && it["lag"] == 0)
     };
-    let listed = cluster.ask_until(0, &["partition", "list", hub], |it| it.is_object() && items(&it["partitions"]).iter().all(is_settled));
+    let listed = cluster.ask_until(0, &["partition", "list", hub], |it| {
+        it.is_object() && items(&it["partitions"]).iter().all(is_settled)
+    });
     let index = |replica: &Value| replica["node_name"].as_str().unwrap()[1..].parse::<usize>().unwrap() - 1;
     items(&listed["partitions"]).iter().map(|it| items(&it["replicas"]).iter().map(index).collect()).collect()
 }
@@ -104,7 +112,9 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     // A file in place of the staging directory stops the recovery after the seal and the fence.
     let staging = cluster.nodes[survivor].data.join("staging");
     std::fs::write(&staging, "").unwrap();
-    let waiting = cluster.nodes[other].server().outlast(&words(&format!("partition recover orders 0 --plan {plan} --yes")));
+    let waiting = cluster.nodes[other]
+        .server()
+        .outlast(&words(&format!("partition recover orders 0 --plan {plan} --yes")));
     cluster.ask_until(other, &words("recovery list"), |it| {
         it["recoveries"][0]["stage"] == "staging" && it["recoveries"][0]["blocked"].is_string()
     });
@@ -125,10 +135,14 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     // The two returning replicas are a quorum of the old lineage.
     lost.into_iter().for_each(|node| cluster.start_again(node));
     for node in broken {
-        let files = || std::fs::read_dir(cluster.nodes[node].data.join("quarantine")).map_or(0, Iterator::count);
+        let files =
+            || std::fs::read_dir(cluster.nodes[node].data.join("quarantine")).map_or(0, Iterator::count);
         until_it_is(files, |count| *count == ["table", "log", "seal"].len());
         let seen = instances(cluster.nodes[node].server(), "orders");
-        assert!(seen.contains_key("afterwards") && !missing.iter().any(|id| seen.contains_key(id)), "{seen:?}");
+        assert!(
+            seen.contains_key("afterwards") && !missing.iter().any(|id| seen.contains_key(id)),
+            "{seen:?}"
+        );
     }
 }
 
@@ -149,7 +163,8 @@ fn check_receipt(server: &Server, before: &BTreeMap<String, Timestamp>) -> Vec<S
     let (receipt, after) = (run(server, "recovery show 1"), instances(server, "orders"));
     assert_eq!([&receipt["stage"], &receipt["data_loss"]], ["awaiting_decision", "certain"], "{receipt}");
     let partition = &receipt["partitions"][0];
-    let fates = BTreeSet::from_iter(items(&partition["messages"]).iter().filter_map(|it| it["fate"].as_str()));
+    let fates =
+        BTreeSet::from_iter(items(&partition["messages"]).iter().filter_map(|it| it["fate"].as_str()));
     assert!(fates.contains("lost") && fates.contains("may_repeat"), "{receipt}");
     let at_risk = time(&partition["lost_from"])..=time(&partition["lost_until"]);
     let missing = Vec::from_iter(before.keys().filter(|id| !after.contains_key(*id)).cloned());
