@@ -236,6 +236,13 @@ pub struct NewHub {
     /// Placement constraints. None by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<HubPlacement>,
+    /// The only app whose workers receive work. By default, or if empty, workers of any app do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 64, pattern = "^[A-Za-z0-9._-]*$")]
+    pub app: Option<String>,
+    /// Whether the hub fails over when the owner site has no workers. Defaults to true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow_workers: Option<bool>,
 }
 
 /// Placement constraints of a task hub. A domain is a path such as `/region/zone` and includes its

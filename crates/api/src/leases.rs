@@ -85,6 +85,17 @@ pub struct HubLease {
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,
+    /// Whether the hub fails over when the owner site has no workers. Absent, and so off, for a hub created
+    /// before cluster version 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow_workers: Option<bool>,
+    /// The app that a standby worker needs for such a failover: the owner app, or else that of the owner's last
+    /// worker. Empty means workers without an app; absent means any worker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_app: Option<String>,
+    /// Whether a forced move keeps the hub at its site until a worker has connected there.
+    #[serde(default)]
+    pub awaits_worker: bool,
 }
 
 /// A proposed failback that meets every condition except approval.
@@ -196,6 +207,9 @@ pub struct LeaseReceipt {
     /// most 100 from the preceding 15 minutes, excluding those received by lost nodes.
     #[serde(default, rename = "unsettled", skip_serializing_if = "Vec::is_empty")]
     pub unknown_writes: Vec<UnknownWrite>,
+    /// Refines the cause: `no_workers` for a failover from a site that was up, or `forced`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// The commit position of a partition.
@@ -367,6 +381,9 @@ pub struct NewLeasePolicy {
     pub resume: Option<String>,
     /// Check the request without changing anything.
     pub dry_run: bool,
+    /// Whether the hub fails over when the owner site has no workers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow_workers: Option<bool>,
 }
 
 /// Workers allowed to run activities outside the owner site. At least one field is required.

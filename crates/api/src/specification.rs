@@ -100,6 +100,9 @@ pub struct LeaseSpec {
     pub failure_timeout: Option<String>,
     /// Replaces the list of workers allowed to run activities outside the owner site.
     pub grants: Option<Vec<HubWorkerGrant>>,
+    /// Whether the hub fails over when the owner site has no workers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow_workers: Option<bool>,
 }
 
 /// The desired state of a node.

@@ -298,6 +298,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         | Command::WithdrawReport(_)
         | Command::RaiseFences(_)
         | Command::NoteSeedSet(_)
+        | Command::NoteWorker(_)
         | Command::RaiseEdition(_)
         | Command::ApplyPlan(_)
         | Command::RecordUnknownWrites(_) => None,

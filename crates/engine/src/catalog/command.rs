@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130"
     )]
     pub command: Option<Command>,
 }
@@ -80,6 +80,9 @@ pub enum Command {
     /// Add writes with an unknown outcome to a receipt.
     #[prost(message, tag = "23")]
     RecordUnknownWrites(RecordUnknownWrites),
+    /// Records a worker at a hub's owner site.
+    #[prost(message, tag = "125")]
+    NoteWorker(super::NoteWorker),
     /// Creates a credential.
     #[prost(message, tag = "30")]
     CreateCredential(CreateCredential),
@@ -193,6 +196,9 @@ pub struct CreateHub {
     /// The recovery policy of a restored hub. From edition 5 on.
     #[prost(message, optional, boxed, tag = "120")]
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
+    /// The only app whose workers receive work, or empty for any. Needs an owner. From edition 5 on.
+    #[prost(string, tag = "125")]
+    pub app: String,
 }
 
 /// The nodes that hold a partition's replicas from the start.

@@ -37,6 +37,7 @@ impl State<'_> {
             && command.key.len() == HUB_KEY_BYTES
             && Mode::try_from(command.mode).is_ok()
             && command.owner.as_deref().is_none_or(nodes::is_site)
+            && super::lease::is_app(&command.app)
             && replicas::is_wish(command.survive, command.replicas_target, command.replicas_min);
         if !allowed {
             return Ok(Some(Refusal::Invalid));

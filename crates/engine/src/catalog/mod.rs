@@ -54,6 +54,7 @@ pub use lease::{
     Party, PlaceRule, RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnknownWrite, Window,
     WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
 };
+pub use lease::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
 pub use replicas::{placement, placements, placements_by_name};
@@ -192,6 +193,7 @@ impl State<'_> {
             Command::GrantLease(command) => self.grant_lease(command),
             Command::SetLeasePolicy(command) => self.set_lease_policy(command),
             Command::NoteOwner(command) => self.note_owner(command),
+            Command::NoteWorker(command) => self.note_worker(command),
             Command::NoteReturn(command) => self.note_return(command),
             Command::RecordUnknownWrites(command) => self.note_unsettled(command),
             Command::CreateCredential(command) => self.create_credential(command),

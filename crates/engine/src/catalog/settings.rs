@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 
 use super::backup::BACKUP_SINCE;
 use super::recovery::RECOVERY_SINCE;
+use super::lease::FOLLOW_WORKERS_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
     AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
@@ -125,6 +126,12 @@ fn since_carried_out(command: &Command) -> u32 {
     match command {
         Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
+        Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
+        Command::MoveLease(command) if command.reason != 0 => FOLLOW_WORKERS_SINCE,
+        Command::CreateHub(command) if !command.app.is_empty() => FOLLOW_WORKERS_SINCE,
+        Command::CreateHub(CreateHub { policy: Some(policy), .. })
+        | Command::SetLeasePolicy(SetLeasePolicy { policy, .. })
+            if policy.follow_workers.is_some() => FOLLOW_WORKERS_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
         Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,

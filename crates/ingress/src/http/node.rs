@@ -294,8 +294,9 @@ impl Backend for NodeApi {
 
     fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            let (divided, wanted) = self.with_defaults(&new);
-            let created = self.node()?.create_hub_with(&new.name, divided, wanted, &by).await;
+            let app = new.app.clone().unwrap_or_default();
+            let lease = server::node::FirstLease { app, follow_workers: new.follow_workers };
+            let created = self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), lease, &by).await;
             created.map_err(|error| from_hub(&error))?;
             self.shown(&new.name).await.map_err(Problem::after_change)
         })

@@ -116,6 +116,12 @@ pub(crate) struct Create {
     /// Create the hub even if all nodes share one fault domain, or one domain at the level of --survive
     #[arg(long)]
     accept_one_domain: bool,
+    /// Give work only to workers of this app, as in their credentials [default: every app]
+    #[arg(long)]
+    app: Option<String>,
+    /// Fail over when the owner site has no workers. Turn it off for workers that scale to zero [default: on]
+    #[arg(long, value_name = "MODE")]
+    follow_workers: Option<super::lease::Switch>,
     #[command(flatten)]
     domains: Domains,
 }
@@ -130,6 +136,8 @@ impl Create {
             replicas: self.replicas,
             replicas_min: self.replicas_min,
             one_domain_is_fine: self.accept_one_domain,
+            app: self.app,
+            follow_workers: self.follow_workers.map(bool::from),
             placement: (self.domains != Domains::default()).then(|| self.domains.body()),
         }
     }

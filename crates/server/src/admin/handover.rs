@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::NewLeaseMove;
-use engine::catalog::{LeaseCause, NodeState, NodeView, Party};
+use api::{MoveMode, NewLeaseMove};
+use engine::catalog::{FOLLOW_WORKERS_SINCE, LeaseCause, MoveReason, NodeState, NodeView, Party};
 use engine::id::{HubId, NodeId};
 
 use super::AdminError;
@@ -87,6 +87,15 @@ pub fn choose_target(
         (Some(_), true) => {
             Err(AdminError::InvalidRequest("`to` and `release` are mutually exclusive".to_owned()))
         }
+    }
+}
+
+/// The reason to record with an operator's move. Older nodes would not store one.
+pub fn reason(status: &LeaseStatus, mode: MoveMode) -> MoveReason {
+    if mode == MoveMode::Forced && status.layout.charter.edition() >= FOLLOW_WORKERS_SINCE {
+        MoveReason::Forced
+    } else {
+        MoveReason::Unspecified
     }
 }
 

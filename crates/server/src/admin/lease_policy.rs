@@ -68,6 +68,7 @@ pub fn merge_policy(
             None => before.failover_paused_until,
         },
         elsewhere: before.elsewhere,
+        follow_workers: new.follow_workers.or(before.follow_workers),
         activities,
         grants: changed(revoked(before.grants, new.revoke.map(to_grant))?, new.grant.map(to_grant), None),
         fail_back,
@@ -76,6 +77,15 @@ pub fn merge_policy(
         silence_ms: silence
             .map_or(before.silence_ms, |silence| u32::try_from(silence.as_millis()).unwrap_or(u32::MAX)),
     })
+}
+
+/// Rejects an invalid app name. The empty name stands for any app.
+pub fn check_app(app: &str) -> Result<(), AdminError> {
+    if app.is_empty() || engine::catalog::is_node_name(app) {
+        return Ok(());
+    }
+    let detail = format!("invalid app name {app:?}: use at most 64 letters, digits, '-', '_' or '.'");
+    Err(AdminError::InvalidRequest(detail))
 }
 
 /// Builds the command that replaces a policy. Sites that have lost their last node do not block it.

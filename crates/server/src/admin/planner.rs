@@ -172,6 +172,7 @@ async fn create<C: PlanContext>(
         replicas_min: wanted.replicas_min,
         one_domain_is_fine: wanted.one_domain_is_fine,
         placement: wanted.placement.clone(),
+        ..NewHub::default()
     };
     placement::check_new_hub_replicas(&new)?;
     let mut hub = context.new_hub(new, layout.clone()).await?;
@@ -256,6 +257,7 @@ fn policy(
         activities,
         fail_back,
         failure_timeout,
+        follow_workers: wanted.follow_workers,
         ..NewLeasePolicy::default()
     };
     let mut policy = merge_policy(before.clone(), new, now)?;

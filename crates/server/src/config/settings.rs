@@ -260,7 +260,7 @@ pub const SETTINGS: &[Setting] = &[
         "lease.failover_timeout",
         span(SECOND, 10 * MINUTE),
         "10s",
-        "How long all nodes at a task hub's owner site must be unresponsive before the hub fails over. It does not limit how long a healthy site owns a hub, and a site that shuts down cleanly hands over immediately. Use the same value on all nodes.",
+        "How long all nodes at a task hub's owner site must be unresponsive, or without a worker of the hub, before the hub fails over. It does not limit how long a healthy site owns a hub, and a site that shuts down cleanly hands over immediately. Use the same value on all nodes.",
     ),
     setting(
         "serving.lease",

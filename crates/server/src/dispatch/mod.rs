@@ -5,7 +5,7 @@
 //! - `quota`: divides cluster-wide limits among nodes. `size`: work item size limits.
 //! - `matcher`: the matching state machine.
 //! - `shell`: the public API, [`Dispatch`]. `shell::delivery`: [`Grant`] and [`WorkerStream`].
-//! - `other_apps`: workers of non-owner apps.
+//! - `other_apps`: workers of non-owner apps. `presence`: when workers came and went.
 //! - `token`: completion tokens. `work_item`: encoding.
 //!
 //! All of this state may be lost at any time, because partitions offer their work again
@@ -20,6 +20,7 @@ mod options;
 mod other_apps;
 mod owner;
 mod quota;
+mod presence;
 mod shell;
 mod size;
 mod token;
@@ -34,6 +35,7 @@ pub use options::Options;
 pub use other_apps::{OtherAppWorkers, WorkerAdmission};
 pub use owner::Owner;
 pub use quota::Coordinator;
+pub use presence::{Presence, PresenceGuard, Sighting};
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use size::{ITEM_BYTES_MAX, ITEM_BYTES_MIN, SizeCheck};
 pub use token::{Invalid, Task, Token, TokenKey};

@@ -42,6 +42,15 @@ const FIRST_KEY: u32 = 1;
 /// The hub of callers that name none.
 pub const HUB_DEFAULT: &str = "default";
 
+/// Options for the lease of a new hub.
+#[derive(Debug, Default)]
+pub struct FirstLease {
+    /// The only app whose workers receive work, or empty for any.
+    pub app: String,
+    /// Overrides the default of [`LeasePolicy::follow_workers`].
+    pub follow_workers: Option<bool>,
+}
+
 /// Why there is no such hub, or why it was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
@@ -206,6 +215,7 @@ impl Node {
         let placements = placements.map_err(|why| HubError::Unplaceable(name.to_owned(), why))?;
         self.has_descriptors_for(partitions, &placements)?;
         let drained = drained(layout, &self.leases().await?);
+        let follow_workers = self.has_edition(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
         Ok(catalog::CreateHub {
             name: name.to_owned(),
             partitions,
@@ -219,7 +229,9 @@ impl Node {
             recovery: None,
             owner: Some(self.first_owner(&layout.nodes, &placements, &drained)),
             placements,
-            policy: (!drained.is_empty()).then(|| LeasePolicy { drained, ..LeasePolicy::default() }),
+            policy: Some(LeasePolicy { drained, follow_workers, ..LeasePolicy::default() })
+                .filter(|policy| *policy != LeasePolicy::default()),
+            app: String::new(),
         })
     }
 
@@ -231,6 +243,17 @@ impl Node {
         wanted: ReplicasWanted,
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
+        self.create_leased_hub(name, (divided, wanted), FirstLease::default(), by).await
+    }
+
+    /// Like [`Self::create_hub_with`], with options for the hub's lease.
+    pub async fn create_leased_hub(
+        &self,
+        name: &str,
+        (divided, wanted): ((u32, Mode), ReplicasWanted),
+        lease: FirstLease,
+        by: &str,
+    ) -> Result<Arc<Hub>, HubError> {
         // Workers of some SDKs create their hub at each start: that it exists is no line of the audit log.
         match self.hubs().await?.into_iter().find(|hub| hub.name == name) {
             Some(hub) if hub.deleted.is_some() => return Err(HubError::Deleted(hub.name)),
@@ -238,10 +261,19 @@ impl Node {
             None => {}
         }
         let layout = self.layout_for(&wanted).await?;
-        let new = self.new_hub(name, divided, (wanted, &layout)).await?;
+        let mut new = self.new_hub(name, divided, (wanted, &layout)).await?;
+        new.app = lease.app;
+        if lease.follow_workers.is_some() {
+            new.policy.get_or_insert_default().follow_workers = lease.follow_workers;
+        }
         self.disk_room.for_a_hub()?;
-        self.open_as_told(self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?)
-            .await
+        let (site, app) = (new.owner.clone().unwrap_or_default(), new.app.clone());
+        let reply = self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?;
+        let hub = self.open_as_told(reply).await?;
+        if !app.is_empty() {
+            self.announce_first_owner(&hub, site, app).await;
+        }
+        Ok(hub)
     }
 
     /// Opens a hub from the catalog's reply, so that no second query can fail after the change.
@@ -569,6 +601,7 @@ impl Node {
             origin: view.origin.clone(),
             signals: one_for_each(view.partitions),
             strangers: OtherAppWorkers::default(),
+            presence: dispatch::Presence::new(Arc::clone(&self.platform.clock)),
         });
         links.dispatch.set_limits(&view.limits);
         let member = |route: &Route| Member::new(route.clone(), self.uploads.clone());

@@ -29,6 +29,7 @@ mod schedules;
 mod search;
 mod start;
 pub mod store_writer;
+mod survey;
 mod threads;
 mod uploads;
 
@@ -48,7 +49,7 @@ use self::cluster::{PeerHandler, Place, ReplicaRegistry};
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
 pub(crate) use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
-pub use self::hubs::{HUB_DEFAULT, HubError};
+pub use self::hubs::{FirstLease, HUB_DEFAULT, HubError};
 use self::layout::Layout;
 use self::member::Member;
 pub(crate) use self::opening::tables_file;

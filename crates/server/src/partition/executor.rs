@@ -71,6 +71,8 @@ pub struct HubLinks {
     pub lease: watch::Sender<Option<Lease>>,
     /// Rejected workers of non-owner apps.
     pub strangers: OtherAppWorkers,
+    /// The workers that are or were connected to this node.
+    pub presence: crate::dispatch::Presence,
     /// The backup that the hub was restored from, if any.
     pub origin: Option<Origin>,
     /// What each local replica has committed about freezes and backup, by partition.

@@ -334,6 +334,7 @@ pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
 pub struct Items {
     here: WorkerStream,
     mirror: Option<Mirror>,
+    _presence: crate::dispatch::PresenceGuard,
 }
 
 /// What a worker's stream has where there are other nodes.
@@ -348,8 +349,9 @@ struct Mirror {
 impl Items {
     pub(super) fn connect(gateway: &Arc<Gateway>, hub: &ServedHub, worker: Worker) -> Self {
         let dispatch = hub.dispatch();
+        let presence = hub.links.presence.enter(&worker.site, &worker.app);
         if gateway.is_alone() {
-            return Self { here: dispatch.connect(worker), mirror: None };
+            return Self { here: dispatch.connect(worker), mirror: None, _presence: presence };
         }
         let slots = dispatch.slots(&worker);
         let told = frame::Worker {
@@ -379,7 +381,7 @@ impl Items {
         gateway.desk().near().insert(number, near);
         gateway.divide(hub.id);
         let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
-        Self { here, mirror: Some(mirror) }
+        Self { here, mirror: Some(mirror), _presence: presence }
     }
 
     /// Stops all deliveries to this worker. It keeps the items that it holds.

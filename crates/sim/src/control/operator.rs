@@ -104,6 +104,7 @@ impl World {
             operation: format!("at-{}", self.now),
             seconds_max,
             epoch_known: 0,
+            reason: 0,
             app: Some(app(lease.epoch)),
         };
         // A distinct actor name identifies each handover in the audit log.

@@ -35,6 +35,9 @@ pub struct MoveLease {
     /// a move is under way.
     #[prost(string, optional, tag = "9")]
     pub app: Option<String>,
+    /// Refines the cause. From edition 5 on.
+    #[prost(enumeration = "super::MoveReason", tag = "125")]
+    pub reason: i32,
 }
 
 /// Ends a move: every partition has its epoch.

@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::record::{Lease, LeaseCause, LeaseChange, LeasePolicy, Ownership};
+use super::workers::MoveReason;
 use crate::time::Timestamp;
 
 /// The day whose returns are counted.
@@ -148,11 +149,12 @@ pub(super) fn waits_for_approval(lease: &Lease) -> bool {
 }
 
 /// Counts failbacks in the last day. Aborted and expired moves count too, because their receipts
-/// omit the target.
+/// omit the target, and so do failovers that followed workers to the preferred site.
 pub fn returns_of_lease(changes: &[LeaseChange], preferred: &str, at: Timestamp) -> u32 {
     let is_one = |change: &&LeaseChange| {
         let is_undone = matches!(change.cause(), LeaseCause::GivenUp | LeaseCause::Expired);
-        (change.cause() == LeaseCause::FailBack || is_undone && change.to != preferred)
+        let followed_workers = change.reason() == MoveReason::NoWorkers && change.to == preferred;
+        (change.cause() == LeaseCause::FailBack || followed_workers || is_undone && change.to != preferred)
             && Timestamp::from(change.ended).plus(DAY) > at
     };
     u32::try_from(changes.iter().filter(is_one).count()).unwrap_or(u32::MAX)

@@ -22,6 +22,7 @@ mod moves;
 mod policy;
 mod record;
 mod unknown_writes;
+mod workers;
 
 use std::time::Duration;
 
@@ -43,6 +44,7 @@ pub use record::{
     Party, PlaceRule, WorkerGrant,
 };
 pub use unknown_writes::{RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
+pub use workers::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 
 /// Receipts that are kept of a hub, the newest.
 pub const LEASE_CHANGES_MAX: usize = 100;
@@ -54,7 +56,7 @@ impl State<'_> {
     pub(super) fn first_lease(&mut self, hub: HubId, command: &CreateHub) -> Loaded<()> {
         let Some(owner) = command.owner.clone() else { return Ok(()) };
         let policy = command.policy.clone().unwrap_or_default();
-        let lease = Lease { owner, policy, ..implied(hub, self.at) };
+        let lease = Lease { owner, app: command.app.clone(), policy, ..implied(hub, self.at) };
         self.store_lease(lease).map(|_| ())
     }
 
@@ -118,7 +120,9 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::LeaseChanged));
         };
         self.keep_receipt(&lease, &moved, command)?;
+        let stays = moved.to == lease.owner;
         let granted = Lease {
+            awaits_worker: if stays { lease.awaits_worker } else { moved.reason() == MoveReason::Forced },
             epoch: moved.epoch,
             owner: moved.to,
             app: moved.app,
@@ -262,6 +266,7 @@ impl State<'_> {
             from_app: before.app.clone(),
             to_app: moved.app.clone(),
             cause: moved.cause,
+            reason: moved.reason,
             by: moved.by.clone(),
             operation: moved.operation.clone(),
             began: moved.began,

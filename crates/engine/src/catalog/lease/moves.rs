@@ -28,6 +28,7 @@ pub(super) fn next_move(
             to: command.to.clone(),
             app,
             cause: command.cause,
+            reason: command.reason,
             by: command.by.clone(),
             operation: before
                 .filter(|_| command.operation.is_empty())

@@ -72,6 +72,12 @@ pub struct Lease {
     /// A failback that has passed every gate except approval.
     #[prost(message, optional, tag = "12")]
     pub returning: Option<LeaseReturn>,
+    /// The app of the last worker seen at an owner site, empty if it named none. Absent before the first worker.
+    #[prost(string, optional, tag = "125")]
+    pub last_worker_app: Option<String>,
+    /// A forced move brought the lease here, and the site has had no worker since.
+    #[prost(bool, tag = "126")]
+    pub awaits_worker: bool,
 }
 
 impl Row for Lease {}
@@ -160,6 +166,9 @@ pub struct LeaseMove {
     /// The app; see [`Lease::app`].
     #[prost(string, tag = "8")]
     pub app: String,
+    /// Refines the cause. From edition 5 on.
+    #[prost(enumeration = "super::MoveReason", tag = "125")]
+    pub reason: i32,
 }
 
 impl LeaseMove {
@@ -217,6 +226,9 @@ pub struct LeaseChange {
     /// See `GrantLease::positions`.
     #[prost(message, repeated, tag = "15")]
     pub positions: Vec<LogPosition>,
+    /// Refines the cause. From edition 5 on.
+    #[prost(enumeration = "super::MoveReason", tag = "125")]
+    pub reason: i32,
 }
 
 impl Row for LeaseChange {}
@@ -292,6 +304,9 @@ pub struct LeasePolicy {
     /// Milliseconds of silence after which its site counts as gone; 0: what each node's settings say.
     #[prost(uint32, tag = "10")]
     pub silence_ms: u32,
+    /// Whether the hub fails over when its owner has no workers. Absent, and so off, for a hub from before edition 5.
+    #[prost(bool, optional, tag = "125")]
+    pub follow_workers: Option<bool>,
 }
 
 /// Workers that are trusted with activities away from the owner's site.

@@ -5,7 +5,7 @@ use api::{
     MovePreflight, PendingFailback, SCHEMA, UnknownWrite,
 };
 use engine::catalog::{
-    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, OtherApps, Ownership, Refusal, Reply,
+    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership, Refusal, Reply,
 };
 use engine::time::Timestamp;
 use server::admin::convert::time;
@@ -52,6 +52,9 @@ pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
             approved_by: proposed.approved_by.clone(),
         }),
         drained: wanted.drained.clone(),
+        follow_workers: wanted.follow_workers,
+        standby_app: lease.standby_app().map(str::to_owned),
+        awaits_worker: lease.awaits_worker,
         failure_timeout_ms: Some(wanted.silence_ms).filter(|silence| *silence > 0),
     }
 }
@@ -87,6 +90,11 @@ pub(super) fn receipt(change: &LeaseChange) -> LeaseReceipt {
         from_app: change.from_app.clone(),
         to_app: change.to_app.clone(),
         cause: cause(change.cause).to_owned(),
+        reason: match change.reason() {
+            MoveReason::Unspecified => None,
+            MoveReason::Forced => Some("forced".to_owned()),
+            MoveReason::NoWorkers => Some("no_workers".to_owned()),
+        },
         by: change.by.clone(),
         operation: change.operation.clone(),
         began_at: time(began),

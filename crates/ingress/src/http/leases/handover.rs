@@ -86,6 +86,7 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         operation: app.backend.fresh_id(),
         seconds_max: new.seconds_max.unwrap_or(SECONDS_MAX),
         epoch_known: 0,
+        reason: handover::reason(&status, new.mode).into(),
         app: new.app,
     };
     let (lease, receipt) = execute(app, command).await?;

@@ -53,6 +53,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
         return Err(Problem::new(&codes::BODY_INVALID, "partitions must be 1 to 1024"));
     }
     placement::check_new_hub_replicas(&new)?;
+    server::admin::lease_policy::check_app(new.app.as_deref().unwrap_or_default())?;
     if let Some(constraints) = &new.placement {
         placement::check_new_policy(constraints, &app.backend.layout().await?)?;
     }

@@ -11,6 +11,7 @@ mod tables;
 use clap::Subcommand;
 
 use self::moving::Moving;
+pub(crate) use self::policy::Switch;
 pub(crate) use self::tables::party;
 use self::tables::{LEASE, RECEIPT};
 use crate::cli::Global;

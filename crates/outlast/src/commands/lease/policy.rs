@@ -3,7 +3,7 @@
 //! Each changes one part of the policy. A dry run prints the lease as it would be.
 
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 use super::tables::LEASE;
 use crate::cli::{Global, choice};
@@ -37,13 +37,20 @@ pub(crate) enum Policy {
         #[arg(long = "for", value_name = "DURATION")]
         duration: String,
     },
-    /// Set how long the owner site may be unresponsive before the hub fails over
+    /// Set how long the owner site may be unresponsive, or without workers, before the hub fails over
     #[command(alias = "silence")]
     FailureTimeout {
         #[command(flatten)]
         target: Target,
         /// Timeout, such as 5s; 0 uses each node's setting
         duration: String,
+    },
+    /// Set whether the hub fails over when the owner site has no workers and another site has one
+    FollowWorkers {
+        #[command(flatten)]
+        target: Target,
+        /// Turn it off for workers that scale to zero
+        mode: Switch,
     },
     /// Set where an activity runs
     Activity {
@@ -84,6 +91,18 @@ pub(crate) enum Policy {
         #[arg(value_parser = choice::<api::HubOwnership>(&["one-site", "every-site"]))]
         mode: api::HubOwnership,
     },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Switch {
+    On,
+    Off,
+}
+
+impl From<Switch> for bool {
+    fn from(switch: Switch) -> Self {
+        switch == Switch::On
+    }
 }
 
 #[derive(Debug, Args)]
@@ -168,6 +187,7 @@ impl Policy {
             Self::FailureTimeout { target, duration } => {
                 (target, Change { failure_timeout: Some(duration), ..rest })
             }
+            Self::FollowWorkers { target, mode } => (target, Change { follow_workers: Some(mode.into()), ..rest }),
             Self::Activity { target, name, place } => {
                 (target, Change { activities: [(name, place)].into(), ..rest })
             }

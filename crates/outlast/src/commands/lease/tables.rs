@@ -22,6 +22,12 @@ pub(super) const LEASE: &[Column<api::HubLease>] = &[
     column("FAILOVER PAUSED UNTIL", |it, look| cell::time(&it.failover_paused_until, look)),
     column("DRAINED SITES", |it, _| cell::list(&it.drained)),
     column("FAILURE TIMEOUT (MS)", |it, _| cell::plain(&it.failure_timeout_ms)),
+    column("FOLLOWS WORKERS", |it, _| follows_workers(it)),
+    column("STANDBY APP", |it, _| match it.standby_app.as_deref() {
+        None => "(any)".to_owned(),
+        Some("") => "(unnamed)".to_owned(),
+        Some(app) => cell::plain(&app),
+    }),
     column("OWNERSHIP", |it, _| cell::plain(&it.ownership)),
     column("OTHER APPS", |it, _| cell::plain(&it.other_apps)),
     column("ACTIVITY PLACEMENT", |it, _| cell::pairs(&it.activities)),
@@ -34,6 +40,7 @@ pub(super) const RECEIPT: &[Column<api::LeaseReceipt>] = &[
     column("FROM", |it, _| party(&it.from, &it.from_app)),
     column("TO", |it, _| party(&it.to, &it.to_app)),
     column("CAUSE", |it, _| cell::plain(&it.cause)),
+    column("REASON", |it, _| cell::plain(&it.reason)),
     column("REQUESTED BY", |it, _| cell::plain(&it.by)),
     column("ENDED", |it, look| cell::time(&it.ended_at, look)),
     column("PAUSE (MS)", |it, _| cell::plain(&it.pause_ms)),
@@ -56,6 +63,18 @@ pub(super) const PLAN: &[Column<api::LeaseMoved>] = &[
     column("ACTIVITIES", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.activities))),
     column("LAST PAUSE (MS)", |it, _| cell::plain(&it.preflight.as_ref().map(|it| &it.pause_ms))),
 ];
+
+fn follows_workers(lease: &api::HubLease) -> String {
+    match lease.follow_workers {
+        Some(true) if lease.awaits_worker => "on, once the owner has had a worker (forced move)".to_owned(),
+        Some(true) => "on".to_owned(),
+        Some(false) => "off".to_owned(),
+        None => cell::plain(&format!(
+            "off (hub from an earlier release); opt in with `outlast lease follow-workers {} on`",
+            lease.hub
+        )),
+    }
+}
 
 /// Formats a site and an optional app. Nodes without `location.site` form one unnamed site.
 pub(crate) fn party(site: &str, app: &str) -> String {

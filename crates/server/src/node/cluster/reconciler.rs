@@ -70,6 +70,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         () = node.keep_suspects() => {}
         () = leases::run(Arc::clone(&node)) => {}
         () = leases::failback::run(Arc::clone(&node)) => {}
+        () = Box::pin(leases::follow_driver::run(&node)) => {}
         () = Box::pin(fallback) => {}
     }
     renewal.shutdown().await;

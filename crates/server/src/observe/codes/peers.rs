@@ -168,4 +168,9 @@ super::codes! { PEER_CODES
         "The hub keeps running at its current site."
         "Review `outlast lease show HUB`, then run `outlast lease approve HUB`."
     }
+    Warning OWNER_WITHOUT_WORKERS "OL-5050" "task hub's owner site has no workers" {
+        "No worker of the task hub is connected at the site that owns it, while workers stand by at another site."
+        "Work waits and no data is lost. The hub fails over after its failure timeout, unless the message says what holds it."
+        "Start a worker at the owner site, or move the hub with `outlast lease handover HUB --to SITE`."
+    }
 }

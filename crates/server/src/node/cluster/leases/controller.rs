@@ -188,6 +188,14 @@ impl Node {
         }
     }
 
+    /// Commits a new hub's owner in its partitions, which would otherwise serve any app until the next lease pass.
+    /// That pass also covers a partition that is late here.
+    pub(in crate::node) async fn announce_first_owner(&self, hub: &Arc<Hub>, to: String, app: String) {
+        self.catalog_moved();
+        let first = LeaseMove { epoch: 1, to, app, ..LeaseMove::default() };
+        let _late = tokio::time::timeout(RAISE_WAIT, raise(hub, (&Lease::default(), &first))).await;
+    }
+
     /// The highest lease epoch that a partition of a hub has.
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;

@@ -3,9 +3,12 @@
 //! The catalog leader also advances moves (`controller`) and starts a failover when an owner's site is down
 //! ([`sites`]). Only timestamps are kept in memory, so the next leader can continue. [`steps`] makes the decisions,
 //! without I/O. `engine::catalog` validates them, and `partition::owner` applies a new owner.
+//! [`follow`] starts a failover when the site is up but has no workers.
 
 mod controller;
 pub(super) mod failback;
+pub mod follow;
+pub(super) mod follow_driver;
 mod metrics;
 mod pause;
 pub mod preflight;
@@ -130,7 +133,7 @@ impl Node {
     }
 
     /// This node's current view of the sites.
-    fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
+    pub(in crate::node) fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
         let (connected, left) = self.hearing.there();
         SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
     }

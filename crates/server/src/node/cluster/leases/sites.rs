@@ -42,6 +42,11 @@ impl<'a> SiteView<'a> {
     pub fn sites(&self) -> impl DoubleEndedIterator<Item = &'a str> {
         self.there.keys().copied()
     }
+
+    /// The live sites that have a node able to lead.
+    pub fn eligible(&self) -> Vec<&'a str> {
+        self.sites().filter(|site| self.at(site).next().is_some()).collect()
+    }
 }
 
 /// Tracks since when sites have been unresponsive.
