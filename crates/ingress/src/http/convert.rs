@@ -3,7 +3,6 @@
 //! Event types keep their protocol names, which the SDKs also use.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use api::{
     Failure, HistoryEvent, Hub, HubMode, HubOwner, HubState, HubWorkers, Instance, LockSummary, Status,
@@ -20,7 +19,7 @@ use serde_json::value::RawValue;
 use server::admin::convert::{survive, time};
 use server::admin::placement;
 use server::dispatch::{ItemStatus, Whose};
-use server::node;
+use server::node::work_reports::WorkReport;
 use server::observe::rfc3339;
 
 use super::leases::ownership;
@@ -79,10 +78,10 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
 }
 
 /// The active, standby and recently rejected workers of a hub.
-pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubWorkers> {
+pub(super) fn workers(report: WorkReport, lease: &Lease) -> Vec<HubWorkers> {
     let owner = Whose::from(lease.party());
     let is_everybodys = lease.is_every_sites();
-    let connected = hub.dispatch().parties().into_iter().map(|((site, app), connected)| {
+    let connected = report.workers.into_iter().map(|((site, app), connected)| {
         let state = if is_everybodys || owner.includes(&site, &app) {
             WorkerState::Works
         } else if lease.runs_activities(&site, &app) {
@@ -92,7 +91,7 @@ pub(super) fn workers(hub: &node::Hub, lease: &Lease, now: Duration) -> Vec<HubW
         };
         HubWorkers { site, app, connected, state }
     });
-    let refused = hub.strangers().lately(now).into_iter().map(|((site, app), _)| HubWorkers {
+    let refused = report.refused.into_iter().map(|((site, app), _)| HubWorkers {
         site,
         app,
         connected: 0,

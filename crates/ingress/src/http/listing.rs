@@ -19,11 +19,18 @@ pub(super) async fn list(
     let detail = if filter.values { Detail::Values } else { Detail::Bare };
     let from = cursor::list_place(after, InstanceId::parse)?;
     let page = lists::search(hub, &filter.search(None), detail, from, limit).await.map_err(unavailable)?;
-    let instances = page.items.into_iter().map(|(_, view)| to_api(hub, view)).collect();
+    let instances = to_api_all(hub, page.items.into_iter().map(|(_, view)| view).collect()).await;
     Ok(Page { instances, next: page.next.map(cursor::list_text) })
 }
 
-pub(super) fn to_api(hub: &Hub, view: InstanceView) -> api::Instance {
-    let standings = hub.dispatch().standings(&view.instance);
-    convert::instance(view, hub.partitions(), &standings)
+/// Converts instances, asking their partitions' leaders what their work waits for.
+pub(super) async fn to_api_all(hub: &Hub, views: Vec<InstanceView>) -> Vec<api::Instance> {
+    let has_work = |view: &&InstanceView| matches!(view.waiting, Waiting::Worker | Waiting::Tasks(_));
+    let ids: Vec<_> = views.iter().filter(has_work).map(|view| &view.instance).collect();
+    let mut statuses = hub.item_statuses(&ids).await;
+    let instances = views.into_iter().map(|view| {
+        let items = statuses.remove(view.instance.as_str()).unwrap_or_default();
+        convert::instance(view, hub.partitions(), &items)
+    });
+    instances.collect()
 }

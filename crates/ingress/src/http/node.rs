@@ -40,7 +40,7 @@ use tokio::sync::watch;
 
 use super::backend::{Answer, Backend, Filter, Page};
 use super::entities::{self, EntityFilter, EntityPage};
-use super::listing::{self, to_api};
+use super::listing::{self, to_api_all};
 use super::problem::Problem;
 use super::server_errors::{from_hub, unavailable};
 use super::status::{SOON, soon};
@@ -142,14 +142,17 @@ impl NodeApi {
             Some(_) => None,
             None => self.hub(&view.name).await.ok(),
         };
-        let shown = match &open {
-            Some(hub) => tokio::time::timeout(COUNTS_WITHIN, counted(hub, view)).await.ok(),
-            None => None,
+        let (shown, report) = match open.as_ref().zip(self.node.get()) {
+            Some((hub, node)) => {
+                let counts = tokio::time::timeout(COUNTS_WITHIN, counted(hub, view));
+                let (counts, mut reports) = tokio::join!(counts, Box::pin(node.work_reports(open.as_slice())));
+                (counts.ok(), reports.pop())
+            }
+            None => (None, None),
         };
         let shown = shown.and_then(Result::ok).unwrap_or_else(|| convert::hub(view, None));
         let lease = leases.iter().find(|lease| lease.hub == view.id.0);
-        let now = self.platform.clock.monotonic();
-        let workers = open.zip(lease).map(|(hub, lease)| convert::workers(&hub, lease, now));
+        let workers = report.zip(lease).map(|(report, lease)| convert::workers(report, lease));
         let (owner, workers) = (lease.map(convert::owner), workers.unwrap_or_default());
         api::Hub { owner, workers, ..shown }
     }
@@ -465,7 +468,7 @@ impl Backend for NodeApi {
             self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await.map_err(unavailable)?;
-            Ok(found.map(|view| to_api(&hub, view)))
+            Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
         })
     }
 
@@ -482,7 +485,7 @@ impl Backend for NodeApi {
             self.check_id(&id)?;
             let hub = self.hub(&hub).await?;
             let found = self.wait_until_ended(&hub, &id, timeout).await?;
-            Ok(found.map(|view| to_api(&hub, view)))
+            Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
         })
     }
 

@@ -11,7 +11,7 @@ use server::admin::diagnosis::findings;
 use server::admin::locks;
 use server::admin::warnings::{
     catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
-    of_ownership, of_queue, of_work, one_domain, removed, silent, slow, stuck, stuck_entities, unknown_hubs,
+    of_ownership, of_queue, of_refused, of_work, one_domain, removed, silent, slow, stuck, stuck_entities, unknown_hubs,
     warning, without_backup,
 };
 use server::health;
@@ -102,8 +102,9 @@ impl NodeApi {
     pub(super) async fn now(&self) -> NodeStatus {
         self.set_gauges();
         let recoveries = OptionFuture::from(self.node().ok().map(|node| findings::recovery_warnings(node)));
-        let ((hubs, mut silent), recoveries) =
-            tokio::join!(biased; fail_fast::around(Duration::ZERO, self.hubs_soon()), recoveries);
+        let work = Box::pin(self.work_warnings());
+        let ((hubs, mut silent), recoveries, work) =
+            tokio::join!(biased; fail_fast::around(Duration::ZERO, self.hubs_soon()), recoveries, work);
         silent.extend(recoveries.into_iter().flatten());
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
@@ -116,7 +117,7 @@ impl NodeApi {
         // Read once, so that readiness and the warning agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
         let ready = is_ready && unserved.is_none() && !self.has_halted();
-        let warnings = standing.chain(self.work_that_waits()).chain(stuck).chain(unserved).chain(silent);
+        let warnings = standing.chain(work).chain(stuck).chain(unserved).chain(silent);
         let warnings: Vec<Warning> = warnings.collect();
         let mut status = NodeStatus {
             schema: SCHEMA,
@@ -156,11 +157,10 @@ impl NodeApi {
         self.node.get().inspect(|node| node.measure());
     }
 
-    /// Warnings about work that has no worker or is repeatedly abandoned.
-    fn work_that_waits(&self) -> Vec<Warning> {
-        let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
-        let now = self.platform.clock.monotonic();
-        open.iter().flat_map(|hub| of_work(hub, now)).collect()
+    /// Warnings about the work and workers of the whole cluster.
+    async fn work_warnings(&self) -> Vec<Warning> {
+        let Some(node) = self.node.get() else { return Vec::new() };
+        node.diagnose_work().await.iter().flat_map(|hub| [of_work(hub), of_refused(hub)]).flatten().collect()
     }
 }
 

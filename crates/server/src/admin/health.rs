@@ -18,6 +18,7 @@ use super::locks;
 use super::lookup::hub_name;
 use super::quorum::{QuorumLoss, quorum_losses, voting, with_leaving};
 use crate::node::layout::Layout;
+use crate::node::work_reports::HubDiagnosis;
 use crate::observe::{codes, rfc3339};
 
 /// Tolerated lag in log entries: more than a busy partition writes in a cross-region round trip.
@@ -36,6 +37,8 @@ pub struct HealthInputs {
     pub locks: Vec<(HubId, LockSummary)>,
     /// Leases of the open hubs.
     pub leases: Vec<Lease>,
+    /// The work and workers of the open hubs.
+    pub work: Vec<HubDiagnosis>,
     /// The evaluating node.
     pub node: NodeId,
     /// That node's findings about itself.
@@ -46,7 +49,7 @@ pub struct HealthInputs {
 
 /// Evaluates the health of the cluster and each of its components.
 pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> ClusterHealth {
-    let HealthInputs { layout, cached_at, reports, locks, leases, node, node_findings, diagnosis } = inputs;
+    let HealthInputs { layout, cached_at, reports, locks, leases, work, node, node_findings, diagnosis } = inputs;
     let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);
@@ -73,6 +76,9 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
                 Finding::own(code.id, Health::Warning, format!("{detail} and `outlast explain {}`", code.id))
             }));
         }
+    }
+    for hub in &work {
+        found.entry(Kind::Hub(hub.hub).into()).and_modify(|findings| findings.extend(work_findings(hub)));
     }
     for lease in leases {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(HubId(lease.hub)))) {
@@ -103,6 +109,13 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
         verdicts.into_iter().map(|(subject, verdict)| to_subject(&layout, subject, verdict)).collect();
     let health = subjects.first().map_or(HealthState::Error, |cluster| cluster.health);
     ClusterHealth { schema: SCHEMA, health, subjects, cached_at: cached_at.map(rfc3339::since_1970) }
+}
+
+fn work_findings(hub: &HubDiagnosis) -> impl Iterator<Item = Finding> {
+    let prefix = format!("hub {}: ", hub.name);
+    super::warnings::of_work(hub).into_iter().map(move |api::Warning { code, detail, .. }| {
+        Finding::own(&code, Health::Warning, detail.strip_prefix(&prefix).unwrap_or(&detail).to_owned())
+    })
 }
 
 fn to_state(health: Health) -> HealthState {

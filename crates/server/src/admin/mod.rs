@@ -20,5 +20,6 @@ pub mod quorum;
 pub mod replicas;
 pub mod tolerance;
 pub mod warnings;
+mod workers;
 
 pub use error::AdminError;

@@ -14,13 +14,12 @@ use super::locks;
 use crate::config::Config;
 use crate::dispatch::{AbandonedItem, Kind, Queue};
 use crate::node::queued::Queued;
-use crate::node::{Hub, Node};
+use crate::node::Node;
+use crate::node::work_reports::HubDiagnosis;
 use crate::observe::{codes, rfc3339};
 
 /// How long before expiry a credential gets a warning.
 const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3_600);
-/// Abandonments before a warning. One or two are normal when a worker stops.
-const ABANDONED_MIN: u32 = 3;
 /// Maximum warnings per hub and cause. Callers choose work names and must not crowd out other warnings.
 const NAMES_MAX: usize = 10;
 
@@ -56,24 +55,23 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
     .collect()
 }
 
-/// Warns about work without a worker, repeatedly abandoned work, and rejected workers.
-pub fn of_work(hub: &Hub, now: Duration) -> Vec<Warning> {
-    let queues = hub.dispatch().queues().into_iter().filter(|queue| !queue.taken);
-    let untaken = largest(queues.collect(), |queue| queue.waiting, |queue| no_worker(hub.name(), queue));
-    let returned = hub.dispatch().given_back(ABANDONED_MIN);
-    let returned = largest(returned, |work| work.items, |work| given_back(hub.name(), work));
-    let owner = hub.lease().borrow().as_ref().map_or_else(String::new, |lease| lease.party().to_string());
-    let refused = hub.strangers().lately(now).into_iter().map(|((site, app), ago)| {
-        let who =
-            if app.is_empty() { "no app".to_owned() } else { Party { site: &site, app: &app }.to_string() };
-        let detail = format!(
-            "hub {} is owned by {owner}; a worker of {who} was refused {} ago",
-            hub.name(),
-            span(ago)
-        );
+/// Warns about work that makes no progress and about the workers that could take it. These affect health.
+pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
+    let HubDiagnosis { name, report, .. } = diagnosis;
+    let untaken = largest(report.untaken.clone(), |queue| queue.waiting, |queue| no_worker(name, queue));
+    let returned = largest(report.abandoned.clone(), |work| work.items, |work| given_back(name, work));
+    untaken.into_iter().chain(returned).chain(super::workers::warnings(diagnosis)).collect()
+}
+
+/// Warns about rejected workers.
+pub fn of_refused(HubDiagnosis { name, lease, report, .. }: &HubDiagnosis) -> Vec<Warning> {
+    let owner = lease.as_ref().map_or_else(String::new, |lease| lease.party().to_string());
+    let refused = report.refused.iter().map(|((site, app), ago)| {
+        let who = if app.is_empty() { "no app".to_owned() } else { Party { site, app }.to_string() };
+        let detail = format!("hub {name} is owned by {owner}; a worker of {who} was refused {} ago", span(*ago));
         warning(&codes::WORKER_OF_ANOTHER_APP, detail)
     });
-    untaken.into_iter().chain(returned).chain(refused).collect()
+    refused.collect()
 }
 
 /// Keeps the warnings with the most items. The last one counts the rest.

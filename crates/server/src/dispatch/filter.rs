@@ -48,6 +48,7 @@ impl Taker {
 
 /// Whose workers are meant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Whose {
     /// Those at this site; `None`: at every site.
     pub site: Option<String>,
@@ -61,10 +62,12 @@ pub struct Whose {
 
 /// Workers that may run activities which need not run at the owner's site.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Trusted {
     /// The owner's site: workers there need nobody's word.
     pub home: String,
     /// Those elsewhere for whom the hub's operators have given theirs.
+    #[serde(skip)]
     pub grants: Arc<[WorkerGrant]>,
 }
 

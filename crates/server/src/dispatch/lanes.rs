@@ -508,6 +508,11 @@ impl Lanes {
         open
     }
 
+    /// What each class of connected workers takes.
+    pub(super) fn takers(&self) -> impl Iterator<Item = &Taker> {
+        self.classes.values().map(|class| &class.taker)
+    }
+
     /// How many workers of each site and app are connected.
     pub(super) fn parties(&self) -> BTreeMap<(String, String), usize> {
         let mut parties = BTreeMap::new();

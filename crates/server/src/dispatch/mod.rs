@@ -23,6 +23,7 @@ mod quota;
 mod presence;
 mod shell;
 mod size;
+mod standby;
 mod token;
 mod work_item;
 
@@ -38,5 +39,6 @@ pub use quota::Coordinator;
 pub use presence::{Presence, PresenceGuard, Sighting};
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
 pub use size::{ITEM_BYTES_MAX, ITEM_BYTES_MIN, SizeCheck};
+pub use standby::StandbyGaps;
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};

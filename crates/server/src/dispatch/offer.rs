@@ -30,6 +30,7 @@ impl Work {
 
 /// The kinds of slots a worker has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub enum Kind {
     /// Orchestrator turns.
     Turn,
@@ -97,6 +98,7 @@ impl<T> PerKind<T> {
 
 /// Work of one name and version that is waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Queue {
     /// Turns, activities or entity batches.
     pub kind: Kind,

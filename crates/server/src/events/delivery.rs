@@ -108,7 +108,8 @@ impl Serving {
             couriers.spawn(run.go(upto));
         }
         if partition == lease::TOLD_IN && standing.keep > 0 {
-            lease::tell(&self.shared.node, &self.hub, standing.lease).await;
+            let node = &self.shared.node;
+            tokio::join!(lease::tell(node, &self.hub, standing.lease), Box::pin(super::apps::watch(node, &self.hub)));
         }
         while couriers.join_next().await.is_some() {}
         // Nothing to do until another leadership.

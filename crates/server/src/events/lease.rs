@@ -77,19 +77,25 @@ pub async fn tell_of_refused(hub: Arc<Hub>, lease: Lease, (site, app): (String, 
         to_app: lease.app,
         ..LeaseEvent::default()
     };
+    append(&hub, event).await;
+}
+
+/// Appends an event that is not derived from the lease record. Returns false if it was certainly not appended.
+pub(super) async fn append(hub: &Hub, event: LeaseEvent) -> bool {
     for attempt in 1..=REFUSED_ATTEMPTS {
-        let Ok(standing) = hub.feed(TOLD_IN).await else { return };
+        let Ok(standing) = hub.feed(TOLD_IN).await else { return false };
         if standing.keep == 0 {
-            return;
+            return false;
         }
         if let Some(place) = standing.lease {
             let tell = TellOfLease { after: Some(place), upto: place, events: vec![event.clone()] };
             match hub.ask_partition(TOLD_IN, Command::TellOfLease(tell)).await {
                 Ok(Reply::Unchanged) => {}
                 // Nobody knows whether it is there; it is not told twice.
-                Ok(_) | Err(_) => return,
+                Ok(_) | Err(_) => return true,
             }
         }
         tokio::time::sleep(pause_after(attempt)).await;
     }
+    false
 }

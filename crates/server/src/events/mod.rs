@@ -7,6 +7,7 @@
 //! `delivery` runs the senders, [`lease`] adds app lease events to the feed, and `webhook` builds the
 //! requests. `outages` posts node and quorum events, which bypass the feeds.
 
+mod apps;
 mod delivery;
 pub mod lease;
 mod outages;

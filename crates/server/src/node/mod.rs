@@ -32,6 +32,7 @@ pub mod store_writer;
 mod survey;
 mod threads;
 mod uploads;
+pub mod work_reports;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

@@ -58,6 +58,7 @@ pub fn word(what: Lifecycle) -> &'static str {
         Lifecycle::Acquired => "acquired",
         Lifecycle::Unowned => "unowned",
         Lifecycle::RefusedWorker => "refused_worker",
+        Lifecycle::SeveralApps => "several_apps",
         Lifecycle::Restored => "restored",
         Lifecycle::BackupLagging => "backup_lagging",
         Lifecycle::BackupGap => "backup_gap",
@@ -140,7 +141,8 @@ fn site(what: Lifecycle, lease: &LeaseEvent) -> &str {
 
 /// `name`: how the hub is called.
 fn lease_data((name, origin): (&str, &Origin), what: Lifecycle, lease: &LeaseEvent) -> Value {
-    json!({
+    let is_about_apps = matches!(what, Lifecycle::RefusedWorker | Lifecycle::SeveralApps);
+    let mut data = json!({
         name: origin.hub,
         "site": site(what, lease),
         "epoch": lease.epoch,
@@ -148,10 +150,14 @@ fn lease_data((name, origin): (&str, &Origin), what: Lifecycle, lease: &LeaseEve
         "from_app": lease.from_app,
         "to": lease.to,
         "to_app": lease.to_app,
-        "cause": if what == Lifecycle::RefusedWorker { "another_app" } else { cause(lease.cause) },
+        "cause": if is_about_apps { "another_app" } else { cause(lease.cause) },
         "by": lease.by,
         "operation": lease.operation,
-    })
+    });
+    if what == Lifecycle::SeveralApps {
+        data["next"] = format!("outlast lease handover {} --app APP", origin.hub).into();
+    }
+    data
 }
 
 /// Statuses as Durable Functions calls them; it has no events for the later ones, and none for leases.
@@ -175,6 +181,7 @@ fn grid_status(what: Lifecycle) -> &'static str {
         Lifecycle::Acquired => "Acquired",
         Lifecycle::Unowned => "Unowned",
         Lifecycle::RefusedWorker => "RefusedWorker",
+        Lifecycle::SeveralApps => "SeveralApps",
         Lifecycle::Restored => "Restored",
         Lifecycle::BackupLagging => "Lagging",
         Lifecycle::BackupGap => "Gap",

@@ -59,6 +59,8 @@ pub enum Lifecycle {
     Unowned = 27,
     /// A worker of another app than the owner's came and was sent away.
     RefusedWorker = 28,
+    /// Workers of two apps receive the hub's work.
+    SeveralApps = 29,
     /// Uploads to the hub's archive are late or have stopped.
     BackupLagging = 40,
     /// Log entries were dropped before they were archived.
@@ -71,7 +73,7 @@ pub enum Lifecycle {
 
 impl Lifecycle {
     /// All: those of instances in the order of an instance's life, then those of leases and backups.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Started,
         Self::Suspended,
         Self::Resumed,
@@ -91,6 +93,7 @@ impl Lifecycle {
         Self::Acquired,
         Self::Unowned,
         Self::RefusedWorker,
+        Self::SeveralApps,
         Self::BackupLagging,
         Self::BackupGap,
         Self::BackupVerificationFailed,

@@ -58,11 +58,13 @@ async fn show(
     app.allow(Action::Read, Resource::Node)?;
     let policy = parse_tolerances(&policy)?;
     let diagnosed = OptionFuture::from(app.node().ok().map(|node| findings::health(node)));
-    let (heard, reports, locks, diagnosis) = tokio::join!(
+    let work = OptionFuture::from(app.node().ok().map(|node| Box::pin(node.diagnose_work())));
+    let (heard, reports, locks, diagnosis, work) = tokio::join!(
         app.backend.layout_or_cached(VotersOf::All),
         app.backend.reports(),
         app.backend.locks(),
-        diagnosed
+        diagnosed,
+        work
     );
     let (layout, heard_at) = heard?;
     let (locks, leases) = (locks?, app.backend.cached_leases()?);
@@ -73,6 +75,7 @@ async fn show(
         reports: reports.ok(),
         locks,
         leases,
+        work: work.unwrap_or_default(),
         node,
         node_findings,
         diagnosis: diagnosis.unwrap_or_default(),

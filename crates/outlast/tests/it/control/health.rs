@@ -27,6 +27,8 @@ fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
     let mut cluster = Cluster::of_three_with(&[]);
     let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
     let tell = |line| cluster.nodes[1].server().outlast(&words(line)).succeeded();
+    becomes(&cluster, "hub/attic", "warning", "no worker handles 1 turn");
+    tell("hub delete attic --yes");
     becomes(&cluster, "cluster", "ok", "");
     tell("health report node/n3 warning worn --source smart --property disk");
     becomes(&cluster, "node/n3", "warning", "worn");

@@ -19,6 +19,7 @@ const GIVEN_BACK_MAX: usize = 10_000;
 
 /// The dispatch status of one item.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct ItemStatus {
     /// A turn or an activity.
     pub kind: Kind,
@@ -39,6 +40,7 @@ pub struct ItemStatus {
 
 /// What an item waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub enum Stage {
     /// No connected worker accepts its name and version.
     NoWorker,
@@ -59,6 +61,7 @@ pub enum Stage {
 
 /// Repeatedly abandoned work of one name and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct AbandonedItem {
     /// Turns or activities.
     pub kind: Kind,

@@ -224,6 +224,11 @@ impl Dispatch {
         self.lock().board.lanes().parties()
     }
 
+    /// Compares the filters of standby workers with those of the owner.
+    pub fn standby_gaps(&self, lease: &engine::catalog::Lease) -> super::StandbyGaps {
+        super::standby::gaps(lease, self.lock().board.lanes().takers())
+    }
+
     /// Says what the work of a partition would find at another site.
     pub fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         self.lock().board.judge(partition, fitness);

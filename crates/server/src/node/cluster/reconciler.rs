@@ -71,6 +71,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         () = leases::run(Arc::clone(&node)) => {}
         () = leases::failback::run(Arc::clone(&node)) => {}
         () = Box::pin(leases::follow_driver::run(&node)) => {}
+        () = Box::pin(crate::node::work_reports::serve(&node)) => {}
         () = Box::pin(fallback) => {}
     }
     renewal.shutdown().await;

@@ -173,4 +173,19 @@ super::codes! { PEER_CODES
         "Work waits and no data is lost. The hub fails over after its failure timeout, unless the message says what holds it."
         "Start a worker at the owner site, or move the hub with `outlast lease handover HUB --to SITE`."
     }
+    Warning SEVERAL_APPS "OL-5051" "workers of several apps share a task hub's work" {
+        "The task hub is not restricted to one app, and workers with different app identities receive its work. An app comes from the worker's credential, or from the `outlast-app` metadata."
+        "A test or development worker may be running production work."
+        "Pin the right app with `outlast lease handover HUB --app APP`. If all of these workers are legitimate, give them the same app."
+    }
+    Warning STANDBY_LACKS_VERSIONS "OL-5052" "standby site lacks orchestration versions that the owner runs" {
+        "The owner's workers declare, or open instances use, an orchestration name or version that the filters of a standby site's workers exclude."
+        "After a failover to that site, those instances would wait for a matching worker."
+        "Deploy the missing versions at the standby site."
+    }
+    Warning STANDBY_OF_OTHER_APP "OL-5053" "standby workers belong to a different app than the owner's" {
+        "No standby worker belongs to the task hub's app or, if none is pinned, to that of the owner's last worker. An app defaults to the name of the worker's credential."
+        "The hub will not fail over to these workers if the owner's workers die."
+        "Give the workers of all sites the same app, with `outlast credential create NAME --app APP`."
+    }
 }
