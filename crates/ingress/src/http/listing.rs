@@ -1,7 +1,7 @@
 //! Lists instances across the partitions of a hub.
 
 use engine::id::InstanceId;
-use engine::partition::view::InstanceView;
+use engine::partition::view::{InstanceView, Waiting};
 use server::lists::{self, Detail};
 use server::node::Hub;
 

@@ -91,6 +91,8 @@ impl Server {
             listeners.spawn(http::serve(listener.socket, router, door, stopped));
         }
         let node = Node::start(config, platform, metrics, place).await?;
+        // After the directory is locked, and before the location is registered.
+        server::node::cluster::location::store(&*node.platform().disk, node.config());
         if let Some(membership) = &mut membership {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             membership.begin(&node, &mut listeners, stopped).await?;

@@ -37,16 +37,16 @@ pub(crate) struct Serve {
     join: Join,
 }
 
-/// The node's location. It is not persisted: an omitted flag takes the configured value at each start.
+/// The node's location. It is stored in the data directory, and only an explicit value changes it.
 #[derive(Debug, Args)]
 struct Location {
-    /// Fault domain, from largest to smallest: `/region/zone/rack` [default: location.fault_domain]
+    /// Fault domain, from largest to smallest: `/region/zone/rack` [default: location.fault_domain, or the stored value]
     #[arg(long, value_name = "PATH")]
     fault_domain: Option<String>,
-    /// Group of nodes that are upgraded together [default: location.upgrade_domain]
+    /// Group of nodes that are upgraded together [default: location.upgrade_domain, or the stored value]
     #[arg(long, value_name = "NAME")]
     upgrade_domain: Option<String>,
-    /// Site of the node, such as a region or data centre [default: location.site]
+    /// Site of the node, such as a region or data centre [default: location.site, or the stored value]
     #[arg(long, value_name = "NAME")]
     site: Option<String>,
     /// Run as a witness, which votes and stores the log but no state, as a tiebreaker for two sites [default:
@@ -125,6 +125,7 @@ impl Join {
         let token = JoinToken::parse(self.join.as_deref().unwrap_or_default()).map_err(told)?;
         let Platform { disk, clock, entropy: _, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &config.node.data_dir);
+        let is_new = files.read().map_err(told)?.is_none();
         let wanted = Wanted {
             name: self.name.unwrap_or_default(),
             address: config.peers.address(self.address.as_deref()),
@@ -141,6 +142,10 @@ impl Join {
             None => joined,
         };
         let NodeRecord { cluster, node, name, address, .. } = kept.map_err(told)?;
+        if is_new {
+            // The first start may fail, and the next may have no flags.
+            server::node::cluster::location::store(&*disk, config);
+        }
         if !is_quiet {
             note(&format!("node {node} ({name}) of cluster {cluster}, peer address {address}"));
         }

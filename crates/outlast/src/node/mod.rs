@@ -22,8 +22,10 @@ use crate::failed::{Exit, Failed};
 use crate::output::note;
 
 /// Runs until SIGINT or SIGTERM, then shuts down gracefully.
-pub(crate) fn run(loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
+pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let data = loaded.config.node.data_dir.clone();
+    server::node::cluster::location::restore(&Platform::real().disk, &mut loaded)
+        .map_err(|refusal| crate::commands::cluster::failed(&data.display().to_string(), &refusal))?;
     install_log(&loaded, global)?;
     let Platform { disk, clock, .. } = Platform::real();
     server::partition::panics::install(disk, clock, &data);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use engine::catalog;
 
 /// The location that the node registers in the catalog. Unset fields are empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Location {
     /// `location.fault_domain`
     pub fault_domain: String,

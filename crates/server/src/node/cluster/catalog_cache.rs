@@ -105,6 +105,11 @@ impl CacheFile {
     }
 }
 
+/// Reads the layout cache of a node that has not started. `None` if it is missing or unreadable.
+pub(super) fn cached_layout(disk: &dyn Disk, data_dir: &Path) -> Option<Layout> {
+    CacheFile::read(disk, &data_dir.join(LAYOUT_FILE)).ok()??.layout()
+}
+
 /// Replaces a file atomically and durably. Only its owner can read it, because the layout contains the keys that sign
 /// work items.
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {

@@ -8,6 +8,7 @@
 //! - [`outages`]: declares quorum loss; [`restart`]: reopens one replica
 //! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
 //! - `sealing`, [`seal_files`]: close, seal and quarantine the replicas of an ended lineage
+//! - [`location`]: the node's site and domains, kept across restarts
 //! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
 
 pub(crate) mod catalog_cache;
@@ -20,6 +21,7 @@ pub mod leader_balance;
 pub mod leases;
 pub(crate) mod lineages;
 mod local_state;
+pub mod location;
 pub mod node_lease;
 pub mod outages;
 mod peer_handler;

@@ -118,4 +118,9 @@ super::codes! { START_CODES
         "Only those lines are lost. The node kept working, and the audit log is complete."
         "Check the process or disk that receives the node's standard error."
     }
+    Error LOCATION_UNUSABLE "OL-1040" "node's stored location cannot be read or written" {
+        "`DATA_DIR/location.json` holds the node's site, domains and labels. It is corrupt, or the disk rejected the operation."
+        "A node that cannot read the file does not start. One that cannot write it runs, but may return to its previous location at the next start."
+        "Fix the disk or the permissions. If the file is corrupt, delete it and start the node once with all of its `location.*` settings."
+    }
 }
