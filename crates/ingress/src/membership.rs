@@ -19,6 +19,7 @@ use server::peers::Refusal;
 use server::peers::gateway::Gateway;
 use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
 use server::peers::identity::files::{Files, NodeRecord};
+use server::peers::identity::rejoin::check_replacement;
 use server::peers::identity::renewal::Renewing;
 use server::peers::net::{Connector, Sessions, Settings, Start};
 use server::transport::frame::Frame;
@@ -310,7 +311,16 @@ impl Admits for Admitting {
             if !matches!(tokio::time::timeout(FIRST_WAIT, first).await, Ok(Ok(_))) {
                 return Err(refused("the catalog is not available yet; nothing was changed".to_owned()));
             }
+            let mut replaces = 0;
+            if asks.rejoin {
+                let layout = self.0.layout().await.map_err(|why| refused(why.to_string()))?;
+                if let Some(old) = layout.nodes.iter().find(|node| node.name == asks.name) {
+                    check_replacement(old, self.0.absent(&layout.nodes).is_silent(old.id), &asks)?;
+                    replaces = old.id.0;
+                }
+            }
             let node = RegisterNode {
+                replaces,
                 name: asks.name,
                 address: asks.address,
                 fault_domain: asks.fault_domain,
@@ -324,6 +334,9 @@ impl Admits for Admitting {
                 Ok(Reply::Node(node)) => {
                     self.0.catalog_moved();
                     Ok(node.id)
+                }
+                Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !asks.rejoin => {
+                    Err(refused(format!("{why}; if that node has lost its data, add --rejoin to replace it")))
                 }
                 Ok(Reply::Refused(why)) => Err(refused(why.to_string())),
                 Ok(other) => {
@@ -356,6 +369,7 @@ mod tests {
             site: "none".to_owned(),
             witness: false,
             join: [2; 32],
+            rejoin: false,
         };
         for _ in 0..2 {
             assert_eq!(admitting.admit(asks.clone()).await.expect("it may join"), NodeId(2));

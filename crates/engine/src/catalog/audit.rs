@@ -227,6 +227,9 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::DeleteHub(command) => plain("delete-hub", &command.name),
         Command::UndeleteHub(command) => plain("undelete-hub", &command.name),
         Command::RemoveHub(command) => plain("remove-hub", &command.name),
+        Command::RegisterNode(command) if command.replaces != 0 => {
+            Some(("rejoin-node".to_owned(), command.name.clone(), format!("replaces node {}", command.replaces)))
+        }
         Command::RegisterNode(command) => plain("register-node", &command.name),
         Command::SetNodeState(command) if command.state == NodeState::Draining as i32 => {
             plain("drain-node", &command.node.to_string())

@@ -37,6 +37,7 @@ pub struct Entry {
 
 /// Everything that changes the catalog.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
+#[expect(clippy::large_enum_variant, reason = "catalog commands are rare")]
 pub enum Command {
     /// Create a hub.
     #[prost(message, tag = "10")]
@@ -290,6 +291,9 @@ pub struct RegisterNode {
     /// The node hosts only witness replicas of hub partitions. Cannot be changed.
     #[prost(bool, tag = "9")]
     pub witness: bool,
+    /// A joining node takes its name from the node with this id, which has lost its data; 0 for none. From edition 5 on.
+    #[prost(uint64, tag = "125")]
+    pub replaces: u64,
 }
 
 /// What may be put on a node.

@@ -83,7 +83,8 @@ impl State<'_> {
         if let Some(number) = self.tx.get::<NumberRow>(&join)? {
             return Ok(self.known(number.id)?.map_or_else(Reply::Refused, |row| Reply::Node(row.view())));
         }
-        if self.tx.get::<NumberRow>(&node_name_key(&command.name))?.is_some() {
+        let holder = self.tx.get::<NumberRow>(&node_name_key(&command.name))?.map(|row| row.id);
+        if holder.is_some_and(|id| id != command.replaces) {
             return Ok(Reply::Refused(Refusal::NodeExists));
         }
         // What was created before there were other nodes is on the first.
@@ -92,6 +93,9 @@ impl State<'_> {
         }
         if self.meta.nodes_now >= NODES_MAX {
             return Ok(Reply::Refused(Refusal::NodesFull));
+        }
+        if let Some(refusal) = holder.map(|id| self.set_aside(id)).transpose()?.flatten() {
+            return Ok(Reply::Refused(refusal));
         }
         self.meta.nodes += 1;
         self.meta.nodes_now += 1;
@@ -107,6 +111,26 @@ impl State<'_> {
         self.tx.put(node_name_key(&row.name), &NumberRow { id })?;
         self.tx.put(node_key(id), &row)?;
         Ok(Reply::Node(row.view()))
+    }
+
+    /// Renames and drains a node whose name goes to a successor. The successor gets a new id, because it remembers
+    /// none of the old node's votes and log entries.
+    fn set_aside(&mut self, id: u64) -> Loaded<Option<Refusal>> {
+        let mut row = match self.known(id)? {
+            Ok(row) => row,
+            Err(refusal) => return Ok(Some(refusal)),
+        };
+        let suffix = format!("-replaced-{id}");
+        row.name.truncate(NAME_BYTES_MAX - suffix.len());
+        row.name += &suffix;
+        if self.tx.get::<NumberRow>(&node_name_key(&row.name))?.is_some() {
+            return Ok(Some(Refusal::NodeExists));
+        }
+        row.set_state(NodeState::Draining);
+        // Plans and drains that counted on the node are out of date.
+        self.meta.charter.get_or_insert_default().version += 1;
+        self.tx.put(node_name_key(&row.name), &NumberRow { id })?;
+        self.tx.put(node_key(id), &row).map(|()| None)
     }
 
     fn register_again(&mut self, command: &RegisterNode) -> Loaded<Reply> {

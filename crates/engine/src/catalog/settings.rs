@@ -38,6 +38,8 @@ pub const REQUESTS_SINCE: u32 = 3;
 pub const KEEPS_SITES_SINCE: u32 = 4;
 /// First edition that keeps an undeleted hub off drained sites.
 pub const UNDELETE_DRAINED_SINCE: u32 = 4;
+/// First edition in which a joining node can take the name of one that has lost its data.
+const REJOIN_SINCE: u32 = 5;
 
 /// The cluster version, change lock and approval rule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -126,6 +128,7 @@ fn since_carried_out(command: &Command) -> u32 {
     match command {
         Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
+        Command::RegisterNode(RegisterNode { replaces: 1.., .. }) => REJOIN_SINCE,
         Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
         Command::MoveLease(command) if command.reason != 0 => FOLLOW_WORKERS_SINCE,
         Command::CreateHub(command) if !command.app.is_empty() => FOLLOW_WORKERS_SINCE,

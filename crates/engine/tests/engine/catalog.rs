@@ -131,6 +131,7 @@ impl<'a> Line<'a> {
                 site: self.value("site"),
                 id: self.number("id"),
                 witness: self.value("witness") == "yes",
+                replaces: 0,
                 ..RegisterNode::default()
             }),
             "drain" => set_state(node, NodeState::Draining, self.value("version").parse().ok()),

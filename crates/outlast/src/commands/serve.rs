@@ -12,6 +12,7 @@ use server::node::Platform;
 use server::peers::identity::bootstrap::FIRST;
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::joining::{self, Wanted};
+use server::peers::identity::rejoin::check_standalone;
 use server::peers::identity::tokens::JoinToken;
 use server::peers::net::Connector;
 
@@ -35,6 +36,9 @@ pub(crate) struct Serve {
     location: Location,
     #[command(flatten)]
     join: Join,
+    /// Create a single server in an empty data directory, although it has a location or peer addresses
+    #[arg(long, conflicts_with = "join")]
+    standalone: bool,
 }
 
 /// The node's location. It is stored in the data directory, and only an explicit value changes it.
@@ -81,6 +85,9 @@ struct Join {
     /// peers.listen]
     #[arg(long, requires = "join", value_name = "HOST:PORT")]
     address: Option<String>,
+    /// Replace the member called --name, which has lost its data. Its replicas are rebuilt from the other nodes
+    #[arg(long, requires = "name")]
+    rejoin: bool,
 }
 
 impl Serve {
@@ -88,6 +95,11 @@ impl Serve {
         let loader = config::loader(Profile::Serve, self.config.as_deref())?;
         let loader = self.location.told(with_data(loader, self.data.as_ref()));
         let loaded = config::load(loader)?;
+        if self.join.join.is_none() && !self.standalone {
+            let data = &loaded.config.node.data_dir;
+            check_standalone(&Files::new(Platform::real().disk, data), &loaded.config)
+                .map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
+        }
         if self.join.join.is_some() {
             match ask(self.join.run(&loaded.config, global.quiet))? {
                 Exit::Done => {}
@@ -133,6 +145,7 @@ impl Join {
             upgrade_domain: config.location.upgrade_domain.clone(),
             site: config.location.site.clone(),
             witness: config.node.witness,
+            rejoin: self.rejoin,
         };
         let joined =
             joining::join(&files, &token, wanted, &Connector::new(config.peers.proxy.clone()), clock).await;
@@ -148,6 +161,12 @@ impl Join {
         }
         if !is_quiet {
             note(&format!("node {node} ({name}) of cluster {cluster}, peer address {address}"));
+            if is_new && self.rejoin {
+                note(&format!(
+                    "`outlast node list` shows any previous node of this name as {name}-replaced-ID; remove it with \
+                     `outlast node decommission NODE --force`"
+                ));
+            }
         }
         Ok(Exit::Done)
     }

@@ -102,6 +102,7 @@ impl Cluster {
     /// Credentials are created before the other nodes join, so that none rejects a token as unknown.
     pub(super) async fn start_first(&mut self, dir: &Path) -> Result<Option<Proofs>, Failed> {
         if self.places.len() == 1 {
+            self.launches[0].arguments.push("--standalone".to_owned());
             return self.begin(vec![0]).await.map(|()| None);
         }
         let authority = self.found(dir)?;

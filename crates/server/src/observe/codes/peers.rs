@@ -111,7 +111,7 @@ super::codes! { PEER_CODES
     Error DATA_GONE "OL-5027" "node has an identity but its WAL is missing or replaced" {
         "`DATA_DIR/cluster` shows that the node has run before, but its write-ahead log (WAL) is missing or is a different one. A disk was wiped or replaced, or files were moved."
         "The node did not start. Rejoining without its Raft votes and log could lose committed data."
-        "If the files were moved, move them back. Otherwise join under a new name with an empty data directory (the address can stay), then remove the old node with `outlast node decommission --force`."
+        "If the files were moved, move them back. Otherwise start with an empty data directory and `--join TOKEN --name NAME --rejoin`, then remove the old node with `outlast node decommission --force`."
     }
     Error CATALOG_OLDER "OL-5029" "catalog rollback detected" {
         "The catalog is older than a version this node has already seen: its leader, or a majority of seed nodes, was restored from an older copy. The log line names the leader."

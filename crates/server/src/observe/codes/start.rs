@@ -123,4 +123,9 @@ super::codes! { START_CODES
         "A node that cannot read the file does not start. One that cannot write it runs, but may return to its previous location at the next start."
         "Fix the disk or the permissions. If the file is corrupt, delete it and start the node once with all of its `location.*` settings."
     }
+    Error MEMBER_WITHOUT_DATA "OL-1041" "node has cluster settings but no data" {
+        "The node has a location or peer addresses, but its data directory is empty and it has no join token. Its volume may not be mounted."
+        "The node did not start. As a standalone server it would have accepted writes that its cluster never sees."
+        "Mount the volume or correct the path. If the data is lost, add `--join TOKEN --name NAME --rejoin` with a new token. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
+    }
 }

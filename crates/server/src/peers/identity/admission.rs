@@ -29,6 +29,7 @@ const ADMITTED_WITHIN: Duration = Duration::from_secs(20);
 
 /// What a node that joins says.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub(super) struct Request {
     /// The oldest version that it speaks.
     #[prost(uint32, tag = "1")]
@@ -55,6 +56,9 @@ pub(super) struct Request {
     /// The certificate, DER, of who is a node already and wants a new one; all but the key is empty then.
     #[prost(bytes = "vec", tag = "11")]
     pub certificate: Vec<u8>,
+    /// See [`Asks::rejoin`].
+    #[prost(bool, tag = "125")]
+    pub rejoin: bool,
 }
 
 /// What it is told.
@@ -84,6 +88,7 @@ pub(super) struct Answer {
 
 /// A node that asks to be let in; its token is good.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct Asks {
     /// What it knows.
     pub edition: u32,
@@ -101,6 +106,8 @@ pub struct Asks {
     pub witness: bool,
     /// The same for each attempt of one node, another one for each node.
     pub join: [u8; 32],
+    /// It replaces the member of the same name, which has lost its data.
+    pub rejoin: bool,
 }
 
 /// The answer of [`Admits`].
@@ -229,6 +236,7 @@ impl Joins {
             edition,
             witness,
             certificate: _,
+            rejoin,
         } = request;
         if !(PROTOCOL_OLDEST..=PROTOCOL).contains(&protocol) {
             let text = format!(
@@ -246,7 +254,7 @@ impl Joins {
             .update(&public_key)
             .finalize()
             .as_bytes();
-        let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join };
+        let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join, rejoin };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
         let certificate = authority.sign(node, &public_key, self.clock.wall());

@@ -32,6 +32,7 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// What a node says of itself when it joins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct Wanted {
     /// What it wants to be called, unique in the cluster; empty: a name made from its key.
     pub name: String,
@@ -45,6 +46,8 @@ pub struct Wanted {
     pub site: String,
     /// Of hubs' partitions it is to keep the log alone.
     pub witness: bool,
+    /// It replaces the member of the same name, which has lost its data.
+    pub rejoin: bool,
 }
 
 /// Joins with a token. A directory that belongs to the token's cluster already is left as it is and is no
@@ -165,6 +168,7 @@ fn request(token: &JoinToken, wanted: &Wanted, key: &NewKey) -> Request {
         upgrade_domain: wanted.upgrade_domain.clone(),
         site: wanted.site.clone(),
         witness: wanted.witness,
+        rejoin: wanted.rejoin,
         certificate: Vec::new(),
     }
 }

@@ -6,6 +6,7 @@
 //! - [`ca`] issues certificates, [`clients`] those for client listeners, and [`files`] stores them.
 //! - [`bootstrap`] creates a cluster. [`tokens`], [`joining`] and [`admission`] add nodes.
 //! - [`renewal`] renews a certificate before it expires. [`ca_rotation`] replaces the CA.
+//! - [`rejoin`] handles a member that has lost its data directory.
 
 pub mod admission;
 pub mod bootstrap;
@@ -14,6 +15,7 @@ pub mod ca_rotation;
 pub mod clients;
 pub mod files;
 pub mod joining;
+pub mod rejoin;
 pub mod renewal;
 pub mod tokens;
 pub mod validity;
