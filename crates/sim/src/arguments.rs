@@ -37,6 +37,9 @@ pub(crate) struct Arguments {
     /// Simulate whole clusters, including the catalog
     #[arg(long, conflicts_with = "voters")]
     clusters: bool,
+    /// Simulate failover between sites with flapping workers
+    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups"])]
+    flapping: bool,
     /// Simulate backup and restore with a faulty object store
     #[arg(long, conflicts_with_all = ["voters", "clusters"])]
     backups: bool,
@@ -67,6 +70,8 @@ impl Arguments {
     pub(crate) fn must_reach(&self) -> &'static [&'static str] {
         let (full, marks) = if self.clusters {
             (CLUSTERS_FULL, marks::WHOLE)
+        } else if self.flapping {
+            (CLUSTERS_FULL, marks::FLAPPING)
         } else if self.backups {
             (CLUSTERS_FULL, marks::BACKUPS)
         } else {
@@ -87,6 +92,8 @@ impl Arguments {
     pub(crate) fn shapes<'a>(&'a self, default: &'a [Shape]) -> &'a [Shape] {
         if self.clusters {
             &[Shape::Cluster]
+        } else if self.flapping {
+            &[Shape::Flapping]
         } else if self.backups {
             &[Shape::Backup]
         } else {

@@ -3,6 +3,7 @@
 //! - [`cluster`]: the simulated world; [`control`]: its control plane
 //! - `backup`: archivers, retention and restores around two worlds
 //! - [`faults`], [`workloads`]: its inputs
+//! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
 //! - [`checkers`], [`violation`]: invariants; [`models`]: reference models
 //! - [`trace`], [`marks`]: the event trace and coverage marks
@@ -17,6 +18,7 @@ pub mod cluster;
 pub mod control;
 pub mod entities;
 pub mod faults;
+mod flapping;
 mod forced_recovery;
 mod log_alone;
 pub mod marks;

@@ -172,6 +172,15 @@ pub const BACKUPS: &[&str] = &[
     "failed write took effect later",
 ];
 
+/// The marks of runs with flapping workers.
+pub const FLAPPING: &[&str] = &[
+    "lease follows its workers",
+    "flap budget used up",
+    "forced move holds the lease",
+    "standby of another app passed over",
+    "policy holds the lease",
+];
+
 impl Marks {
     /// A situation came up.
     pub fn reach(&mut self, mark: &'static str) {
@@ -182,7 +191,7 @@ impl Marks {
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
-                [PARTITIONS, WHOLE, BACKUPS].iter().any(|list| list.contains(&mark)),
+                [PARTITIONS, WHOLE, FLAPPING, BACKUPS].iter().any(|list| list.contains(&mark)),
                 "mark {mark:?} is in a list"
             );
             *self.0.entry(mark).or_default() += times;
@@ -204,6 +213,6 @@ impl Marks {
     /// A line for each, in the order of the lists.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
-        PARTITIONS.iter().chain(WHOLE).chain(BACKUPS).map(line).collect()
+        PARTITIONS.iter().chain(WHOLE).chain(FLAPPING).chain(BACKUPS).map(line).collect()
     }
 }

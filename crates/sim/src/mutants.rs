@@ -22,6 +22,8 @@ impl Mutant {
     pub fn shapes(&self) -> &'static [Shape] {
         if CLUSTERS.contains(&self.name) {
             &[Shape::Cluster]
+        } else if FLAPPING.contains(&self.name) {
+            &[Shape::Flapping]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {
             &[Shape::Backup]
         } else {
@@ -140,6 +142,9 @@ const CLUSTERS: &[&str] = &[
     "seed-forgets-what-it-granted",
     "node-lease-from-the-answer",
 ];
+
+/// Seeded bugs that need flapping workers.
+const FLAPPING: &[&str] = &["worker-absences-add-up", "lease-follows-any-app", "flap-budget-ignored"];
 
 /// Seeded bugs that need a backup run, besides those of the `archive` crate.
 const BACKUPS: &[&str] = &[

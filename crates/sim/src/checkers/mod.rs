@@ -23,6 +23,8 @@
 //! | OneOwner                 | `results`      |
 //! | OneSite                  | `owners`       |
 //! | LeaseFollowsItsModel     | `steps`        |
+//! | NoNeedlessFailover       | `following`    |
+//! | LeaseFollowsWorkers      | `following`    |
 //! | GrantedWhenRaised        | `grants`       |
 //! | VotersStay               | `grants`       |
 //! | ServesWhileGranted       | `serving`      |
@@ -84,6 +86,7 @@ pub mod corruption;
 pub mod deliveries;
 pub mod digests;
 pub mod elections;
+pub(crate) mod following;
 pub mod grants;
 pub mod histories;
 pub mod idle;
