@@ -1,6 +1,6 @@
 //! The kinds of fault, and the choice of their targets.
 //!
-//! A region fault targets the region that owns the hub. Other faults target the node that leads the most
+//! A region or worker fault targets the region that owns the hub. Other faults target the node that leads the most
 //! partitions.
 
 use super::places::{Place, regions};
@@ -16,12 +16,14 @@ pub(super) enum Fault {
     Region,
     /// A fault domain is isolated from the network and keeps running.
     Cut,
+    /// The owner region's workers die, and its nodes keep running.
+    Workers,
 }
 
 impl Fault {
     /// Whether packets are dropped, so that peers do not even see connections close.
     pub(super) fn silences(self) -> bool {
-        self != Self::Node
+        !matches!(self, Self::Node | Self::Workers)
     }
 
     /// Whether processes end.
@@ -36,7 +38,7 @@ pub(super) struct Hit {
     /// Description for the event log.
     pub(super) what: String,
     pub(super) nodes: Vec<usize>,
-    /// The region of which nothing is left.
+    /// The region that loses its workers.
     pub(super) region: Option<usize>,
 }
 
@@ -61,6 +63,10 @@ pub(super) fn choose(
                 _ => format!("{name} killed"),
             };
             Some(Hit { what, nodes: vec![node], region: None })
+        }
+        Fault::Workers => {
+            let what = format!("workers in {} killed", regions(places.len())[owner?]);
+            Some(Hit { what, nodes: Vec::new(), region: owner })
         }
         Fault::Region => {
             let of_region =

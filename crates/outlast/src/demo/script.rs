@@ -25,7 +25,7 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 /// Orders that must be in flight when a fault hits.
 const IN_FLIGHT: usize = 3;
 /// What happens to a cluster.
-const FAULTS: [Fault; 3] = [Fault::Node, Fault::Domain, Fault::Region];
+const FAULTS: [Fault; 4] = [Fault::Workers, Fault::Node, Fault::Domain, Fault::Region];
 
 pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
     let faults: &[Fault] = if plan.nodes == 1 { &[Fault::Node; 2] } else { &FAULTS };
@@ -38,6 +38,9 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
         let is_busy =
             scene.book.until(|page| page.findings.finished >= wanted && page.under_way.len() >= IN_FLIGHT);
         drop(timeout(STEP_MAX, is_busy).await);
+        if *fault == Fault::Workers {
+            drop(timeout(STEP_MAX, scene.leaders.wait_for(|polled| polled.owner.is_some())).await);
+        }
         let Some(hit) = scene.strike(*fault).await? else { continue };
         let is_over = scene.book.until(|page| {
             hit.iter().all(|order| !page.under_way.contains(order))
@@ -56,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_fault_of_the_script_kills_and_only_a_single_process_is_heard_to_end() {
+    fn each_fault_of_the_script_kills_and_only_a_power_loss_is_silent() {
         let does = FAULTS.map(|fault| (fault.kills(), fault.silences()));
-        assert_eq!(does, [(true, false), (true, true), (true, true)]);
+        assert_eq!(does, [(true, false), (true, false), (true, true), (true, true)]);
     }
 }
