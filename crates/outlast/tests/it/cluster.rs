@@ -105,6 +105,11 @@ impl Node {
         self.server = Some(Server::ready(&self.data, program).on(host));
     }
 
+    /// Omits the site and its settings from later starts.
+    pub(crate) fn omit_site(&mut self) {
+        self.site = None;
+    }
+
     pub(crate) fn server(&self) -> &Server {
         self.server.as_ref().expect("the node runs")
     }
@@ -190,7 +195,10 @@ impl Cluster {
         is_up: impl Fn(usize, Option<SocketAddr>),
     ) -> Self {
         let site = |(name, witness)| Some(Site { name, events: events.to_owned(), silence_max, witness });
-        Self::start_at(nodes, (sites.map(site), &[]), is_up)
+        let cluster = Self::start_at(nodes, (sites.map(site), &[]), is_up);
+        // With these short timeouts, a worker that is slow to start would lose the hub to its standby.
+        cluster.ask(0, &["lease", "follow-workers", "default", "off"]);
+        cluster
     }
 
     /// Where workers and clients reach a node.
@@ -278,7 +286,7 @@ impl Cluster {
     }
 
     /// Runs a command about the cluster in the directory of its first node.
-    fn admin(&self, verb: &str, more: &[&str]) -> Value {
+    pub(crate) fn admin(&self, verb: &str, more: &[&str]) -> Value {
         let mut command = outlast();
         command
             .args(["-o", "json", "--quiet", "cluster", verb, "--data"])
@@ -309,7 +317,7 @@ impl Cluster {
     }
 
     /// Waits until others vote in the place of a node that is lost, as `node` sees it.
-    fn has_replaced(&self, lost: &str, node: usize) {
+    pub(crate) fn has_replaced(&self, lost: &str, node: usize) {
         let is_whole = |partition: &Value| {
             let replicas = partition["replicas"].as_array().cloned().unwrap_or_default();
             let numbers: Vec<&Value> = replicas.iter().map(|replica| &replica["replica"]).collect();

@@ -184,6 +184,9 @@ fn check(size: usize, name: &str) {
     nodes.start();
     nodes.assert_matches(&expected);
 
+    let lease = nodes.servers[0].outlast(&["lease", "show", "default"]).succeeded();
+    assert!(lease.contains("opt in with `outlast lease follow-workers default on`"), "{lease}");
+
     // Again, from the checkpoint that the current binary writes.
     nodes.stop();
     nodes.start();

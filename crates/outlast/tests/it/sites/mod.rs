@@ -7,8 +7,10 @@
 mod apps;
 mod closed;
 mod drained;
+mod following;
 mod outages;
 pub(crate) mod receiver;
+mod restarts;
 mod times;
 mod witness;
 
