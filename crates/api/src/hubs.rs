@@ -67,7 +67,7 @@ pub struct Hub {
     /// Holder of the app lease. Absent if the catalog does not respond in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<HubOwner>,
-    /// Workers that are connected or were rejected in the last ten minutes, as seen by the responding node.
+    /// Workers that are connected or were rejected in the last ten minutes, on all reachable nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<HubWorkers>,
     /// Instance counts by status. Absent if the hub is not open.

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use engine::catalog::{
-    self, Command, CreateHub, Entry, Lease, LeaseCause, LeasePolicy, MoveLease, MoveReason, RaiseEdition, SetLeasePolicy,
+    self, Command, CreateHub, Entry, Lease, LeaseCause, LeasePolicy, MoveLease, MoveReason, RaiseEdition,
+    SetLeasePolicy,
 };
 use engine::id::{HubId, LogId};
 use engine::rows::WorkingSet;
@@ -57,7 +58,8 @@ pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let played = (0..TICKS).try_for_each(|tick| run.tick(tick));
     let Run { marks, trace, now, .. } = run;
     let time = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-    let report = Report { marks, digest: trace.digest(), lines: trace.count(), text: trace.text().to_owned(), time };
+    let report =
+        Report { marks, digest: trace.digest(), lines: trace.count(), text: trace.text().to_owned(), time };
     match played {
         Ok(()) => Ok(report),
         Err(violation) => Err(Box::new(Failure { violation, at: time, report })),
@@ -162,10 +164,21 @@ impl Run {
     fn poll(&mut self) -> Result<(), Violation> {
         let sighting = |it: &Worker| {
             let age = self.now.saturating_sub(it.changed?);
-            Some(Sighting { site: it.site.to_owned(), app: it.app.to_owned(), is_connected: it.is_connected, age })
+            Some(Sighting {
+                site: it.site.to_owned(),
+                app: it.app.to_owned(),
+                is_connected: it.is_connected,
+                age,
+            })
         };
         let sightings: Vec<_> = self.workers.iter().filter_map(sighting).collect();
-        let poll = Poll { sightings: &sightings, sites: &SITES, timeout: self.timeout, now: self.now, at: self.at() };
+        let poll = Poll {
+            sightings: &sightings,
+            sites: &SITES,
+            timeout: self.timeout,
+            now: self.now,
+            at: self.at(),
+        };
         match self.watch.observe(&self.lease, &poll) {
             Finding::Record(_) if self.is_lost(200) => {}
             Finding::Record(note) => self.apply(Command::NoteWorker(note)),
@@ -183,7 +196,9 @@ impl Run {
                     Err(Hold::Budget) => self.marks.reach("flap budget used up"),
                     Err(Hold::Forced) => self.marks.reach("forced move holds the lease"),
                     Err(Hold::OtherApp) => self.marks.reach("standby of another app passed over"),
-                    Err(Hold::Disabled | Hold::Paused | Hold::Drained) => self.marks.reach("policy holds the lease"),
+                    Err(Hold::Disabled | Hold::Paused | Hold::Drained) => {
+                        self.marks.reach("policy holds the lease")
+                    }
                     Err(Hold::NoStandby) => {}
                 }
             }
@@ -196,7 +211,8 @@ impl Run {
         let mut policy = LeasePolicy { follow_workers: Some(true), ..LeasePolicy::default() };
         match self.random.below(8) {
             0 | 1 => {
-                let reason = if self.random.chance(500) { MoveReason::Forced } else { MoveReason::Unspecified };
+                let reason =
+                    if self.random.chance(500) { MoveReason::Forced } else { MoveReason::Unspecified };
                 let command = steps::send(&self.lease, site, LeaseCause::HandOver, 0);
                 return self.apply(Command::MoveLease(MoveLease { reason: reason.into(), ..command }));
             }
@@ -207,6 +223,11 @@ impl Run {
         }
         self.checker.excuse(self.now);
         let version = self.lease.version;
-        self.apply(Command::SetLeasePolicy(SetLeasePolicy { hub: HUB.0, version, policy, keeps_sites: true }));
+        self.apply(Command::SetLeasePolicy(SetLeasePolicy {
+            hub: HUB.0,
+            version,
+            policy,
+            keeps_sites: true,
+        }));
     }
 }

@@ -220,6 +220,7 @@ impl State<'_> {
 
 /// A command's audit verb, target and detail, or `None` if it cannot be audited. These strings are
 /// hashed into stored rows and must never change.
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn deed(command: &Command) -> Option<(String, String, String)> {
     let plain = |verb: &str, on: &str| Some((verb.to_owned(), on.to_owned(), String::new()));
     match command {
@@ -227,9 +228,11 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::DeleteHub(command) => plain("delete-hub", &command.name),
         Command::UndeleteHub(command) => plain("undelete-hub", &command.name),
         Command::RemoveHub(command) => plain("remove-hub", &command.name),
-        Command::RegisterNode(command) if command.replaces != 0 => {
-            Some(("rejoin-node".to_owned(), command.name.clone(), format!("replaces node {}", command.replaces)))
-        }
+        Command::RegisterNode(command) if command.replaces != 0 => Some((
+            "rejoin-node".to_owned(),
+            command.name.clone(),
+            format!("replaces node {}", command.replaces),
+        )),
         Command::RegisterNode(command) => plain("register-node", &command.name),
         Command::SetNodeState(command) if command.state == NodeState::Draining as i32 => {
             plain("drain-node", &command.node.to_string())

@@ -18,8 +18,8 @@
 use std::collections::BTreeSet;
 
 use super::backup::BACKUP_SINCE;
-use super::recovery::RECOVERY_SINCE;
 use super::lease::FOLLOW_WORKERS_SINCE;
+use super::recovery::RECOVERY_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
     AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,

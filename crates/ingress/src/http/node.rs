@@ -145,7 +145,8 @@ impl NodeApi {
         let (shown, report) = match open.as_ref().zip(self.node.get()) {
             Some((hub, node)) => {
                 let counts = tokio::time::timeout(COUNTS_WITHIN, counted(hub, view));
-                let (counts, mut reports) = tokio::join!(counts, Box::pin(node.work_reports(open.as_slice())));
+                let (counts, mut reports) =
+                    tokio::join!(counts, Box::pin(node.work_reports(open.as_slice())));
                 (counts.ok(), reports.pop())
             }
             None => (None, None),
@@ -299,7 +300,8 @@ impl Backend for NodeApi {
         Box::pin(async move {
             let app = new.app.clone().unwrap_or_default();
             let lease = server::node::FirstLease { app, follow_workers: new.follow_workers };
-            let created = self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), lease, &by).await;
+            let created =
+                self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), lease, &by).await;
             created.map_err(|error| from_hub(&error))?;
             self.shown(&new.name).await.map_err(Problem::after_change)
         })

@@ -11,8 +11,8 @@ use server::admin::diagnosis::findings;
 use server::admin::locks;
 use server::admin::warnings::{
     catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
-    of_ownership, of_queue, of_refused, of_work, one_domain, removed, silent, slow, stuck, stuck_entities, unknown_hubs,
-    warning, without_backup,
+    of_ownership, of_queue, of_refused, of_work, one_domain, removed, silent, slow, stuck, stuck_entities,
+    unknown_hubs, warning, without_backup,
 };
 use server::health;
 use server::observe::{codes, rfc3339};

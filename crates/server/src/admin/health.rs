@@ -49,7 +49,8 @@ pub struct HealthInputs {
 
 /// Evaluates the health of the cluster and each of its components.
 pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> ClusterHealth {
-    let HealthInputs { layout, cached_at, reports, locks, leases, work, node, node_findings, diagnosis } = inputs;
+    let HealthInputs { layout, cached_at, reports, locks, leases, work, node, node_findings, diagnosis } =
+        inputs;
     let (placements, changing) = (&with_leaving(&layout), BTreeSet::new());
     let led = layout.leaders.keys().copied().collect();
     let mut found = health::observed(Cluster { placements, ..layout.cluster(&changing) }, &led);

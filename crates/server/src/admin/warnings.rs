@@ -13,8 +13,8 @@ use engine::time::Timestamp;
 use super::locks;
 use crate::config::Config;
 use crate::dispatch::{AbandonedItem, Kind, Queue};
-use crate::node::queued::Queued;
 use crate::node::Node;
+use crate::node::queued::Queued;
 use crate::node::work_reports::HubDiagnosis;
 use crate::observe::{codes, rfc3339};
 
@@ -68,7 +68,8 @@ pub fn of_refused(HubDiagnosis { name, lease, report, .. }: &HubDiagnosis) -> Ve
     let owner = lease.as_ref().map_or_else(String::new, |lease| lease.party().to_string());
     let refused = report.refused.iter().map(|((site, app), ago)| {
         let who = if app.is_empty() { "no app".to_owned() } else { Party { site, app }.to_string() };
-        let detail = format!("hub {name} is owned by {owner}; a worker of {who} was refused {} ago", span(*ago));
+        let detail =
+            format!("hub {name} is owned by {owner}; a worker of {who} was refused {} ago", span(*ago));
         warning(&codes::WORKER_OF_ANOTHER_APP, detail)
     });
     refused.collect()

@@ -21,7 +21,8 @@ pub(super) fn warnings(HubDiagnosis { name, lease, report, failover, .. }: &HubD
     found.extend(several_apps(name, lease, report));
     for (site, missing) in report.gaps.iter().filter(|(_, missing)| !missing.is_empty()) {
         let kind = NeededKind::Orchestration.into();
-        let work = missing.iter().cloned().map(|(name, version)| describe_work(&Needed { kind, name, version }));
+        let work =
+            missing.iter().cloned().map(|(name, version)| describe_work(&Needed { kind, name, version }));
         let detail = format!("hub {name}: no standby worker at site {site:?} handles {}", list(work));
         found.push(warning(&codes::STANDBY_LACKS_VERSIONS, detail));
     }
@@ -34,7 +35,9 @@ fn deserted(hub: &str, lease: &Lease, next: &Result<String, Hold>) -> Option<War
         Ok(site) => format!("the hub fails over to site {site:?} after its failure timeout"),
         Err(Hold::NoStandby) => return None,
         Err(Hold::Disabled) => {
-            format!("the hub does not follow its workers: enable that with `outlast lease follow-workers {hub} on`")
+            format!(
+                "the hub does not follow its workers: enable that with `outlast lease follow-workers {hub} on`"
+            )
         }
         Err(Hold::Paused) => "failover is paused".to_owned(),
         Err(Hold::Forced) => "a forced move keeps the hub there".to_owned(),
@@ -63,7 +66,8 @@ fn several_apps(hub: &str, lease: &Lease, report: &WorkReport) -> Option<Warning
 /// An app defaults to its credential's name, so one credential per site would disable failover unnoticed.
 fn standby_of_other_app(hub: &str, lease: &Lease, report: &WorkReport) -> Option<Warning> {
     let wanted = lease.standby_app().filter(|_| lease.policy.follow_workers() && !lease.is_every_sites())?;
-    let apps: BTreeSet<_> = report.parties().filter(|(site, _)| *site != lease.owner).map(|(_, app)| app).collect();
+    let apps: BTreeSet<_> =
+        report.parties().filter(|(site, _)| *site != lease.owner).map(|(_, app)| app).collect();
     (!apps.is_empty() && !apps.contains(wanted)).then(|| {
         let (found, wanted) = (list(apps.iter().copied().map(describe_app)), describe_app(wanted));
         let detail = format!("hub {hub}: the standby workers belong to {found}, but the owner's to {wanted}");

@@ -47,8 +47,7 @@ impl Taker {
 }
 
 /// Whose workers are meant.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Whose {
     /// Those at this site; `None`: at every site.
     pub site: Option<String>,
@@ -61,8 +60,7 @@ pub struct Whose {
 }
 
 /// Workers that may run activities which need not run at the owner's site.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Trusted {
     /// The owner's site: workers there need nobody's word.
     pub home: String,

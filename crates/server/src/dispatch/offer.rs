@@ -29,8 +29,7 @@ impl Work {
 }
 
 /// The kinds of slots a worker has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Kind {
     /// Orchestrator turns.
     Turn,
@@ -97,8 +96,7 @@ impl<T> PerKind<T> {
 }
 
 /// Work of one name and version that is waiting.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Queue {
     /// Turns, activities or entity batches.
     pub kind: Kind,

@@ -91,7 +91,8 @@ impl Drop for PresenceGuard {
         entry.since = self.presence.clock.monotonic();
         let departed = entries.iter().filter(|(_, entry)| entry.workers == 0);
         if departed.clone().count() > DEPARTED_MAX
-            && let Some(oldest) = departed.min_by_key(|(_, entry)| entry.since).map(|(party, _)| party.clone())
+            && let Some(oldest) =
+                departed.min_by_key(|(_, entry)| entry.since).map(|(party, _)| party.clone())
         {
             entries.remove(&oldest);
         }

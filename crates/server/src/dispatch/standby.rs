@@ -27,11 +27,13 @@ pub(super) fn gaps<'a>(lease: &Lease, takers: impl Iterator<Item = &'a Taker>) -
     for (site, filters) in standbys {
         let missing = gaps.entry(site.to_owned()).or_default();
         for &(name, versions) in &declared {
-            let has_name = |it: &&Filter| matches!(it, Filter::Named { turns, .. } if turns.contains_key(name));
+            let has_name =
+                |it: &&Filter| matches!(it, Filter::Named { turns, .. } if turns.contains_key(name));
             if versions.is_empty() && !filters.iter().any(has_name) {
                 missing.insert((name.clone(), String::new()));
             }
-            let is_missing = |version: &&String| !filters.iter().any(|it| it.accepts(Kind::Turn, name, version));
+            let is_missing =
+                |version: &&String| !filters.iter().any(|it| it.accepts(Kind::Turn, name, version));
             missing.extend(versions.iter().filter(is_missing).map(|version| (name.clone(), version.clone())));
         }
     }

@@ -109,7 +109,10 @@ impl Serving {
         }
         if partition == lease::TOLD_IN && standing.keep > 0 {
             let node = &self.shared.node;
-            tokio::join!(lease::tell(node, &self.hub, standing.lease), Box::pin(super::apps::watch(node, &self.hub)));
+            tokio::join!(
+                lease::tell(node, &self.hub, standing.lease),
+                Box::pin(super::apps::watch(node, &self.hub))
+            );
         }
         while couriers.join_next().await.is_some() {}
         // Nothing to do until another leadership.

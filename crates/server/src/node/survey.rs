@@ -34,7 +34,13 @@ impl<Q: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned> Survey<Q,
     }
 
     /// Asks another node. `None` if it is late, or if the cluster version does not allow the call yet.
-    pub(super) async fn ask(&self, gateway: &Gateway, to: NodeId, question: &Q, within: Duration) -> Option<A> {
+    pub(super) async fn ask(
+        &self,
+        gateway: &Gateway,
+        to: NodeId,
+        question: &Q,
+        within: Duration,
+    ) -> Option<A> {
         if gateway.agreed().edition() < FOLLOW_WORKERS_SINCE {
             return None;
         }
@@ -43,9 +49,15 @@ impl<Q: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned> Survey<Q,
     }
 
     /// Asks this node and every connected one.
-    pub(super) async fn ask_all(&self, node: &Node, question: &Q, within: Duration) -> BTreeMap<NodeId, Option<A>> {
+    pub(super) async fn ask_all(
+        &self,
+        node: &Node,
+        question: &Q,
+        within: Duration,
+    ) -> BTreeMap<NodeId, Option<A>> {
         let others = node.hearing.connected().into_iter();
-        let calls = others.map(|to| async move { (to, self.ask(node.gateway(), to, question, within).await) });
+        let calls =
+            others.map(|to| async move { (to, self.ask(node.gateway(), to, question, within).await) });
         let mut answers = BTreeMap::from_iter(join_all(calls).await);
         answers.insert(node.gateway().me(), Some((self.answer)(node, question)));
         answers

@@ -68,7 +68,9 @@ const HUBS: Survey<Vec<u32>, Vec<WorkReport>> = Survey {
     answer: |node, hubs| {
         let now = node.platform.clock.monotonic();
         let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub)).collect();
-        hubs.iter().map(|id| open.get(id).map(|hub| WorkReport::local(hub, now)).unwrap_or_default()).collect()
+        hubs.iter()
+            .map(|id| open.get(id).map(|hub| WorkReport::local(hub, now)).unwrap_or_default())
+            .collect()
     },
 };
 
@@ -77,7 +79,9 @@ pub type ItemStatuses = BTreeMap<String, Vec<ItemStatus>>;
 
 const INSTANCES: Survey<(u32, Vec<String>), ItemStatuses> = Survey {
     service: 127,
-    answer: |node, (hub, ids)| node.open_hub_of(HubId(*hub)).map(|hub| local_items(&hub, ids)).unwrap_or_default(),
+    answer: |node, (hub, ids)| {
+        node.open_hub_of(HubId(*hub)).map(|hub| local_items(&hub, ids)).unwrap_or_default()
+    },
 };
 
 /// Answers other nodes. Never returns.
@@ -149,10 +153,14 @@ impl WorkReport {
 }
 
 /// The apps among these workers that receive work, each with one of its sites.
-pub fn working_apps<'a>(lease: &Lease, workers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'a str, &'a str> {
+pub fn working_apps<'a>(
+    lease: &Lease,
+    workers: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<&'a str, &'a str> {
     let owner = Whose::from(lease.party());
-    let working = workers
-        .filter(|(site, app)| lease.is_every_sites() || owner.includes(site, app) || lease.runs_activities(site, app));
+    let working = workers.filter(|(site, app)| {
+        lease.is_every_sites() || owner.includes(site, app) || lease.runs_activities(site, app)
+    });
     working.map(|(site, app)| (app, site)).collect()
 }
 

@@ -45,7 +45,12 @@ impl Following {
         self.failovers.extend((reason == MoveReason::NoWorkers).then_some(now));
     }
 
-    pub(crate) fn on_workers(&mut self, lease: &Lease, connected: impl Iterator<Item = Connected>, now: Duration) -> Result<(), Violation> {
+    pub(crate) fn on_workers(
+        &mut self,
+        lease: &Lease,
+        connected: impl Iterator<Item = Connected>,
+        now: Duration,
+    ) -> Result<(), Violation> {
         self.connected = connected.collect();
         let at_owner = self.connected.iter().filter(|it| it.0 == lease.owner).map(|it| it.1);
         let apps: Vec<_> = at_owner.filter(|app| lease.app.is_empty() || lease.app == *app).collect();

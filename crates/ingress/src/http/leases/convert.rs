@@ -5,7 +5,8 @@ use api::{
     MovePreflight, PendingFailback, SCHEMA, UnknownWrite,
 };
 use engine::catalog::{
-    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership, Refusal, Reply,
+    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership, Refusal,
+    Reply,
 };
 use engine::time::Timestamp;
 use server::admin::convert::time;

@@ -187,7 +187,9 @@ impl Policy {
             Self::FailureTimeout { target, duration } => {
                 (target, Change { failure_timeout: Some(duration), ..rest })
             }
-            Self::FollowWorkers { target, mode } => (target, Change { follow_workers: Some(mode.into()), ..rest }),
+            Self::FollowWorkers { target, mode } => {
+                (target, Change { follow_workers: Some(mode.into()), ..rest })
+            }
             Self::Activity { target, name, place } => {
                 (target, Change { activities: [(name, place)].into(), ..rest })
             }

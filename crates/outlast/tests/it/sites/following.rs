@@ -30,7 +30,8 @@ fn all_warn(cluster: &Cluster, text: &str) {
 
 fn completes_at(cluster: &Cluster, id: &str, site: &str) {
     cluster.ask_until(2, &["instance", "show", id], |it| it["status"] == "completed");
-    cluster.ask_until(2, &words("lease show default"), |it| it["owner"] == site && it["standby_app"] == "shop");
+    cluster
+        .ask_until(2, &words("lease show default"), |it| it["owner"] == site && it["standby_app"] == "shop");
     let history = cluster.ask(2, &words("lease history default"));
     let last = history["changes"].as_array().and_then(|all| all.last()).expect("the move has a receipt");
     assert!(last["cause"] == "failover" && last["reason"] == "no_workers", "{last}");
@@ -71,7 +72,9 @@ fn the_lease_follows_the_workers_of_its_app_unless_an_operator_holds_it() {
     ask("instance start hello --id third");
     all_warn(&cluster, "a forced move keeps the hub there");
     let _east = worker(&cluster, 1, "shop");
-    cluster.ask_until(2, &words("lease show default"), |it| it["owner"] == "east" && it["awaits_worker"] == false);
+    cluster.ask_until(2, &words("lease show default"), |it| {
+        it["owner"] == "east" && it["awaits_worker"] == false
+    });
 }
 
 #[test]
@@ -86,7 +89,10 @@ fn a_second_app_and_a_standby_without_a_version_are_named_on_every_node() {
     all_warn(&cluster, r#"version "2.0", orchestration "hello" version "3.0""#);
 
     let _laptop = worker(&cluster, 0, "laptop");
-    all_warn(&cluster, r#"app "laptop", app "shop"; pin one with `outlast lease handover default --app APP`"#);
+    all_warn(
+        &cluster,
+        r#"app "laptop", app "shop"; pin one with `outlast lease handover default --app APP`"#,
+    );
     let (_, event) = events.wait_for("both apps", |event| event["type"] == "outlast.lease.several_apps");
     assert!(event["data"]["from_app"] == "laptop" && event["data"]["to_app"] == "shop", "{event}");
     assert_eq!(event["data"]["next"], "outlast lease handover default --app APP");

@@ -8,7 +8,9 @@ use crate::program::Program;
 use crate::server::outlast;
 
 fn wait_for_node(cluster: &Cluster, name: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
-    let find = |list: &Value| list["nodes"].as_array()?.iter().find(|it| it["name"] == name && is_wanted(it)).cloned();
+    let find = |list: &Value| {
+        list["nodes"].as_array()?.iter().find(|it| it["name"] == name && is_wanted(it)).cloned()
+    };
     find(&cluster.ask_until(0, &["node", "list"], |list| find(list).is_some())).expect("it was just listed")
 }
 
@@ -38,7 +40,8 @@ fn a_member_keeps_its_site_and_rejoins_under_its_name_after_losing_its_data() {
     std::fs::remove_dir_all(&data).expect("the directory is ours");
     wait_for_node(&cluster, "n2", |node| !node["silent_since"].is_null());
     let is_refused = |flags: &str, why: &str| {
-        let output = Program::start(outlast().args(["serve", "--data"]).arg(&data).args(flags.split(' '))).failed_with(1);
+        let output = Program::start(outlast().args(["serve", "--data"]).arg(&data).args(flags.split(' ')))
+            .failed_with(1);
         assert!(output.contains(why), "{flags}: {output}");
     };
     is_refused("--site north", "OL-1041");

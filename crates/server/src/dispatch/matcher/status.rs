@@ -18,8 +18,7 @@ const ACTIVITIES_MAX: usize = 100;
 const GIVEN_BACK_MAX: usize = 10_000;
 
 /// The dispatch status of one item.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ItemStatus {
     /// A turn or an activity.
     pub kind: Kind,
@@ -39,8 +38,7 @@ pub struct ItemStatus {
 }
 
 /// What an item waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Stage {
     /// No connected worker accepts its name and version.
     NoWorker,
@@ -60,8 +58,7 @@ pub enum Stage {
 }
 
 /// Repeatedly abandoned work of one name and version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct AbandonedItem {
     /// Turns or activities.
     pub kind: Kind,

@@ -69,5 +69,10 @@ fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Location>> {
 fn registered(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Location> {
     let me = Files::new(Arc::clone(disk), dir).read().ok()??.node;
     let node = cached_layout(&**disk, dir)?.node(me)?.clone();
-    Some(Location { fault_domain: node.fault_domain, upgrade_domain: node.upgrade_domain, site: node.site, labels: node.labels })
+    Some(Location {
+        fault_domain: node.fault_domain,
+        upgrade_domain: node.upgrade_domain,
+        site: node.site,
+        labels: node.labels,
+    })
 }

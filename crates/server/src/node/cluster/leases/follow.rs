@@ -110,7 +110,8 @@ impl OwnerWatch {
     fn latest_worker<'a>(&self, lease: &Lease, poll: &Poll<'a>) -> Option<&'a Sighting> {
         let unobserved =
             self.polled.map_or_else(|| poll.at.since(lease.since.into()), |at| poll.now.saturating_sub(at));
-        let is_owner = |it: &&Sighting| it.site == lease.owner && (lease.app.is_empty() || it.app == lease.app);
+        let is_owner =
+            |it: &&Sighting| it.site == lease.owner && (lease.app.is_empty() || it.app == lease.app);
         let owners = || poll.sightings.iter().filter(is_owner);
         // The recorded app stays while it is connected, so that two apps cause no stream of catalog writes.
         let connected = owners()
@@ -145,7 +146,9 @@ pub fn choose_standby<'a>(
         left.retain(|(site, app)| passes(site, app));
         if left.is_empty() { Err(hold) } else { Ok(()) }
     };
-    keep(Hold::NoStandby, &|site, _| site != lease.owner && sites.contains(&site) && !lease.is_every_sites())?;
+    keep(Hold::NoStandby, &|site, _| {
+        site != lease.owner && sites.contains(&site) && !lease.is_every_sites()
+    })?;
     keep(Hold::Disabled, &|_, _| policy.follow_workers())?;
     keep(Hold::Paused, &|_, _| policy.fails_over(at))?;
     keep(Hold::Forced, &|_, _| !lease.awaits_worker)?;
@@ -191,7 +194,10 @@ mod tests {
         assert_eq!(with(|_| ()), Ok("east"));
         assert_eq!(with(|it| it.policy.preferred = Some("south".into())), Ok("south"));
         assert_eq!(with(|it| it.last_worker_app = Some(String::new())), Ok("south"));
-        assert_eq!(with(|it| (it.app, it.last_worker_app) = ("shop".into(), Some(String::new()))), Ok("east"));
+        assert_eq!(
+            with(|it| (it.app, it.last_worker_app) = ("shop".into(), Some(String::new()))),
+            Ok("east")
+        );
         assert_eq!(with(|it| it.app = "mail".into()), Err(Hold::OtherApp));
         assert_eq!(with(|it| it.policy.follow_workers = None), Err(Hold::Disabled));
         assert_eq!(with(|it| it.awaits_worker = true), Err(Hold::Forced));

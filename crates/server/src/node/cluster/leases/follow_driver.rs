@@ -39,7 +39,8 @@ pub(in crate::node::cluster) async fn run(node: &Node) {
         loop {
             tokio::time::sleep(POLL_EVERY).await;
             let has_sites = node.known.borrow().nodes.windows(2).any(|pair| pair[0].site != pair[1].site);
-            if has_sites && node.leads_catalog() && node.gateway().agreed().edition() >= FOLLOW_WORKERS_SINCE {
+            if has_sites && node.leads_catalog() && node.gateway().agreed().edition() >= FOLLOW_WORKERS_SINCE
+            {
                 poll_once(node, &mut watches).await;
             } else {
                 watches.clear();
@@ -51,7 +52,8 @@ pub(in crate::node::cluster) async fn run(node: &Node) {
 
 async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
     // Read first, so that no answer is older than the lease it is compared with.
-    let leases: Vec<Lease> = node.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect();
+    let leases: Vec<Lease> =
+        node.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect();
     let answers = PRESENCE.ask_all(node, &(), ANSWER_WAIT).await;
     let layout = Arc::clone(&node.known.borrow());
     let sites = node.seen(&layout).eligible();
@@ -71,7 +73,9 @@ async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
         let timeout = lease.policy.silence_max().unwrap_or(common.timeout);
         let finding = watch.observe(lease, &Poll { sightings: &sightings, timeout, ..common });
         steps.push(async move {
-            if let Err(why) = act(node, lease, finding, &Poll { sightings: &sightings, timeout, ..common }).await {
+            if let Err(why) =
+                act(node, lease, finding, &Poll { sightings: &sightings, timeout, ..common }).await
+            {
                 tracing::debug!(hub = lease.hub, %why, "cannot update a lease from its workers");
             }
         });
@@ -88,10 +92,17 @@ async fn act(node: &Node, lease: &Lease, finding: Finding, poll: &Poll<'_>) -> R
             let (current, changes) = node.lease_and_changes(HubId(lease.hub)).await?;
             if current == *lease
                 && let Ok(command) = fail_over(lease, &changes, poll)
-                && let catalog::Reply::Lease(moved) = node.change_lease(audited(BY, Command::MoveLease(command))).await?
+                && let catalog::Reply::Lease(moved) =
+                    node.change_lease(audited(BY, Command::MoveLease(command))).await?
             {
                 let (hub, from, to) = (lease.hub, &lease.owner, moved.given().1.site);
-                tracing::warn!(code = codes::OWNER_WITHOUT_WORKERS.id, hub, from, to, "failing over: the owner site has no workers");
+                tracing::warn!(
+                    code = codes::OWNER_WITHOUT_WORKERS.id,
+                    hub,
+                    from,
+                    to,
+                    "failing over: the owner site has no workers"
+                );
             }
         }
         Finding::Deserted | Finding::Steady => {}

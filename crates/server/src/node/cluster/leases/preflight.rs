@@ -158,7 +158,8 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
 
 /// The work that another owner's workers would not take, from one page of each partition's open instances.
 pub(in crate::node) async fn sample_untaken(hub: &Hub, to: Party<'_>) -> Vec<Needed> {
-    let fitness = WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
+    let fitness =
+        WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
     let asked = hub.partition_ids().map(|partition| ask(hub, partition, fitness.clone(), 1));
     let answers = futures_util::future::join_all(asked).await.into_iter().flatten();
     answers.filter(|(found, _)| found.has_workers).flat_map(|(found, _)| found.needed).collect()
