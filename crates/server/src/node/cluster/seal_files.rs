@@ -46,6 +46,12 @@ impl SealFiles {
         self.read(&self.path("seal"))
     }
 
+    /// Makes an existing seal durable, and returns its evidence. Its writer may have died before syncing the directory.
+    pub fn confirm(&self) -> io::Result<Evidence> {
+        self.disk.sync_dir(&self.directory)?;
+        self.evidence()
+    }
+
     /// Its exported log.
     pub fn log(&self) -> io::Result<SealedLog> {
         self.read(&self.path("log"))

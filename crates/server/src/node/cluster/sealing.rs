@@ -165,7 +165,7 @@ impl Node {
         drop(closing);
         let files = self.seal_files(group, Lineage(key.lineage));
         if files.is_sealed()? {
-            return files.evidence().map(Some);
+            return block_in_place(|| files.confirm()).map(Some);
         }
         let closed = async {
             loop {
