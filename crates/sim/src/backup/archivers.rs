@@ -36,7 +36,7 @@ struct Replica<'a> {
 }
 
 /// Archives one partition on one node, across restarts.
-pub(super) async fn archive(run: &Run, node: usize, partition: PartitionId) -> Result<(), Violation> {
+pub(crate) async fn archive(run: &Run, node: usize, partition: PartitionId) -> Result<(), Violation> {
     let leading = || {
         let world = &mut *run.world();
         let process = world.life(node)?;

@@ -15,37 +15,42 @@ use crate::cluster::process::HUB;
 use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
 
-pub(super) const SOURCE: &str = "source";
+pub(crate) const SOURCE: &str = "source";
 /// The ids of the nodes that can stage a restore.
-pub(super) const FOUNDERS: [u64; 2] = [1, 2];
+pub(crate) const FOUNDERS: [u64; 2] = [1, 2];
 
-pub(super) struct Catalog<'a> {
+pub(crate) struct Catalog<'a> {
     run: &'a Run,
     rows: RefCell<WorkingSet>,
     /// Commands whose senders have given up, by arrival time and number.
     late: RefCell<BTreeMap<(Micros, u64), Command>>,
 }
 
-pub(super) fn definition(name: &str, partitions: u32) -> CreateHub {
+pub(crate) fn definition(name: &str, partitions: u32) -> CreateHub {
     let placements = vec![Placed { nodes: FOUNDERS.to_vec() }; partitions as usize];
     let key = vec![7; catalog::HUB_KEY_BYTES].into();
     CreateHub { name: name.to_owned(), partitions, key, placements, ..CreateHub::default() }
 }
 
-impl<'a> Catalog<'a> {
-    /// A catalog with the founders and the source hub.
-    pub(super) fn new(run: &'a Run) -> Result<Self, Violation> {
-        let catalog = Self { run, rows: RefCell::default(), late: RefCell::default() };
-        let nodes = FOUNDERS.map(|id| {
-            Command::RegisterNode(RegisterNode {
+pub(crate) fn registration(id: u64) -> RegisterNode {
+RegisterNode {
                 name: format!("node-{id}"),
                 address: format!("node-{id}:7000"),
                 fault_domain: format!("/site-0/rack-{id}"),
                 site: "site-0".to_owned(),
                 join: format!("node-{id} joins a cluster").into(),
                 ..RegisterNode::default()
-            })
-        });
+            }
+}
+
+impl<'a> Catalog<'a> {
+    pub(crate) fn empty(run: &'a Run) -> Self {
+        Self { run, rows: RefCell::default(), late: RefCell::default() }
+    }
+
+    /// A catalog with the founders and the source hub.
+    pub(crate) fn new(run: &'a Run) -> Result<Self, Violation> {
+        let (catalog, nodes) = (Self::empty(run), FOUNDERS.map(registration).map(Command::RegisterNode));
         let raise = Command::RaiseEdition(RaiseEdition { to: catalog::EDITION, nodes: FOUNDERS.to_vec() });
         for command in
             nodes.into_iter().chain([raise, Command::CreateHub(definition(SOURCE, run.archive.partitions))])
@@ -55,22 +60,22 @@ impl<'a> Catalog<'a> {
         Ok(catalog)
     }
 
-    fn view<T>(&self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+    pub(crate) fn view<T>(&self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         in_memory(&mut self.rows.borrow_mut(), |rows| view(rows))
     }
 
     /// The newest restore.
-    pub(super) fn job(&self) -> Option<RestoreJob> {
+    pub(crate) fn job(&self) -> Option<RestoreJob> {
         self.view(backups).restores.pop()
     }
 
-    pub(super) fn must_apply(&self, command: Command) -> Result<(), Violation> {
+    pub(crate) fn must_apply(&self, command: Command) -> Result<(), Violation> {
         RestoreEndsInOneLineage
             .require(self.apply(command)?, || "the catalog refused a valid command".to_owned())
     }
 
     /// Returns whether the sender learns that the command was accepted.
-    pub(super) async fn send(&self, command: Command) -> Result<bool, Violation> {
+    pub(crate) async fn send(&self, command: Command) -> Result<bool, Violation> {
         let run = self.run;
         run.pause(3 * MS).await;
         if run.random.chance(200) {
@@ -82,7 +87,7 @@ impl<'a> Catalog<'a> {
         self.apply(command)
     }
 
-    pub(super) async fn deliver_late_commands(&self) -> Result<(), Violation> {
+    pub(crate) async fn deliver_late_commands(&self) -> Result<(), Violation> {
         let due =
             || Some(self.late.borrow_mut().first_entry().filter(|it| it.key().0 <= self.run.now())?.remove());
         loop {
@@ -92,7 +97,8 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    fn apply(&self, command: Command) -> Result<bool, Violation> {
+    /// Returns whether the command was accepted.
+    pub(crate) fn apply(&self, command: Command) -> Result<bool, Violation> {
         let id = LogId { term: 1, index: self.run.next_number() + 1 };
         let entry = Entry { at: self.run.time().into(), command: Some(command) };
         let effects = in_memory(&mut self.rows.borrow_mut(), |rows| catalog::try_apply(rows, id, &entry));
@@ -107,7 +113,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// The target name leads to the new hub exactly when the job is done, and a replaced hub is kept and frozen.
-    pub(super) fn restore_ends_in_one_lineage(&self) -> Result<(), Violation> {
+    pub(crate) fn restore_ends_in_one_lineage(&self) -> Result<(), Violation> {
         let Some(job) = self.job() else { return Ok(()) };
         let id_of = |name: &str| self.view(|rows| catalog::hub(rows, name)).map_or(0, |hub| hub.id.0);
         let (is_done, named) = (job.stage() == RestoreStage::Done, id_of(&job.hub.name));

@@ -3,13 +3,13 @@
 //! The source and the restored hub are two [`World`]s, one after the other. Everything that uses the store is an async
 //! task beside the first.
 
-mod archivers;
-mod catalog;
-mod readers;
+pub(crate) mod archivers;
+pub(crate) mod catalog;
+pub(crate) mod readers;
 mod restored;
 mod restores;
 mod store;
-mod tasks;
+pub(crate) mod tasks;
 
 use archive::objects::Descriptor;
 use engine::catalog::backup::{BackupConfig, KEEP_DAYS, RestoreJob};
@@ -150,11 +150,9 @@ async fn inject_faults(run: &Run) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Enables backup on the running hub, then requests snapshots and freezes it now and then.
-async fn maintain(run: &Run) -> Result<(), Violation> {
+pub(crate) async fn enable_backup(run: &Run) {
     let (archive, hub) = (run.archive.id.clone(), definition(SOURCE, run.archive.partitions));
     let descriptor = Descriptor { archive: archive.clone(), lineage: 1, hub, ..Descriptor::default() };
-    run.pause(if run.random.chance(300) { 600 * MS } else { MS }).await;
     while run.archive.bucket.describe(descriptor.clone()).await.is_err() {
         run.pause(20 * MS).await;
     }
@@ -165,6 +163,12 @@ async fn maintain(run: &Run) -> Result<(), Violation> {
         keep_days: KEEP_DAYS,
     };
     run.maintain_all(Operation::Configure(config)).await;
+}
+
+/// Enables backup on the running hub, then requests snapshots and freezes it now and then.
+async fn maintain(run: &Run) -> Result<(), Violation> {
+    run.pause(if run.random.chance(300) { 600 * MS } else { MS }).await;
+    enable_backup(run).await;
     loop {
         run.pause(700 * MS).await;
         if run.is_healed() {

@@ -104,7 +104,7 @@ async fn checked_cut(run: &Run, timeline: &mut Timeline, at: Option<Timestamp>) 
 }
 
 /// Every row of a table file.
-pub(super) fn read_table(disk: &Arc<dyn Disk>, path: &Path) -> Result<WorkingSet, Error> {
+pub(crate) fn read_table(disk: &Arc<dyn Disk>, path: &Path) -> Result<WorkingSet, Error> {
     let rows =
         Tables::open(Arc::clone(disk), path, tables_options())?.scan(&[], &[u8::MAX; 64], usize::MAX)?;
     Ok(all_rows(rows.into_iter().map(|(key, value)| (Key::from_bytes(key), value)).collect()))

@@ -19,7 +19,7 @@ enum Write {
 }
 
 #[derive(Debug)]
-pub(super) struct Contents {
+pub(crate) struct Contents {
     random: SimEntropy,
     now: Micros,
     objects: BTreeMap<String, Bytes>,
@@ -29,14 +29,14 @@ pub(super) struct Contents {
     outcomes: BTreeMap<u64, bool>,
     writes: u64,
     /// Every request fails until then.
-    pub(super) down_until: Micros,
-    pub(super) is_faulty: bool,
-    pub(super) marks: Marks,
+    pub(crate) down_until: Micros,
+    pub(crate) is_faulty: bool,
+    pub(crate) marks: Marks,
 }
 
 impl Contents {
     /// Applies the writes that arrive by `now`. Returns the objects that create-only puts have added.
-    pub(super) fn advance(&mut self, now: Micros) -> Vec<(String, Bytes)> {
+    pub(crate) fn advance(&mut self, now: Micros) -> Vec<(String, Bytes)> {
         self.now = now;
         let mut created = Vec::new();
         while let Some(due) = self.in_flight.first_entry().filter(|entry| entry.key().0 <= now) {
@@ -67,10 +67,10 @@ impl Contents {
 }
 
 #[derive(Debug)]
-pub(super) struct SimStore(Mutex<Contents>);
+pub(crate) struct SimStore(Mutex<Contents>);
 
 impl SimStore {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(Mutex::new(Contents {
             random: SimEntropy::new(seed),
             now: 0,
@@ -84,7 +84,7 @@ impl SimStore {
         }))
     }
 
-    pub(super) fn contents(&self) -> MutexGuard<'_, Contents> {
+    pub(crate) fn contents(&self) -> MutexGuard<'_, Contents> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

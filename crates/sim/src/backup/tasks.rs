@@ -27,10 +27,10 @@ use crate::violation::Violation;
 const STEP: Micros = MS;
 const CALL_TIMEOUT: Micros = 150 * MS;
 
-pub(super) type Task<'a> = Pin<Box<dyn Future<Output = Result<(), Violation>> + 'a>>;
+pub(crate) type Task<'a> = Pin<Box<dyn Future<Output = Result<(), Violation>> + 'a>>;
 
 /// Waits until `ready` returns a value.
-pub(super) async fn until<T>(mut ready: impl FnMut() -> Option<T>) -> T {
+pub(crate) async fn until<T>(mut ready: impl FnMut() -> Option<T>) -> T {
     poll_fn(|context| {
         // Combinators such as `buffered` poll only the futures that have woken.
         context.waker().wake_by_ref();
@@ -40,7 +40,7 @@ pub(super) async fn until<T>(mut ready: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Runs `work`, but drops it at an await point once `is_cancelled` holds.
-pub(super) async fn unless<T>(
+pub(crate) async fn unless<T>(
     mut is_cancelled: impl FnMut() -> bool,
     work: impl Future<Output = T>,
 ) -> Option<T> {
@@ -50,16 +50,16 @@ pub(super) async fn unless<T>(
 }
 
 /// What the tasks share. None holds the world across an await.
-pub(super) struct Run {
-    pub(super) world: RefCell<World>,
-    pub(super) store: Arc<SimStore>,
-    pub(super) archive: Archive,
-    pub(super) random: SimEntropy,
+pub(crate) struct Run {
+    pub(crate) world: RefCell<World>,
+    pub(crate) store: Arc<SimStore>,
+    pub(crate) archive: Archive,
+    pub(crate) random: SimEntropy,
     numbers: Cell<u64>,
 }
 
 impl Run {
-    pub(super) fn new(world: World, random: SimEntropy) -> Self {
+    pub(crate) fn new(world: World, random: SimEntropy) -> Self {
         let store = Arc::new(SimStore::new(random.below(u64::MAX)));
         let bucket = Bucket { store: store.clone(), edition: engine::catalog::EDITION };
         let archive =
@@ -68,7 +68,7 @@ impl Run {
     }
 
     /// Runs until `main` ends or an invariant breaks.
-    pub(super) fn drive<T>(
+    pub(crate) fn drive<T>(
         &self,
         main: impl Future<Output = Result<T, Violation>>,
         mut tasks: Vec<Task<'_>>,
@@ -98,47 +98,47 @@ impl Run {
         archive_is_committed(&self.world().checkers.references[partition], first, &segment)
     }
 
-    pub(super) fn world(&self) -> RefMut<'_, World> {
+    pub(crate) fn world(&self) -> RefMut<'_, World> {
         self.world.borrow_mut()
     }
 
-    pub(super) fn now(&self) -> Micros {
+    pub(crate) fn now(&self) -> Micros {
         self.world().now
     }
 
-    pub(super) fn is_healed(&self) -> bool {
+    pub(crate) fn is_healed(&self) -> bool {
         self.world().healed
     }
 
     /// The time on a correct clock.
-    pub(super) fn time(&self) -> Timestamp {
+    pub(crate) fn time(&self) -> Timestamp {
         Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(self.now()))
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.archive.partitions).map(PartitionId)
     }
 
-    pub(super) fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.numbers.replace(self.numbers.get() + 1)
     }
 
-    pub(super) fn reach_if(&self, mark: &'static str, is_reached: bool) {
+    pub(crate) fn reach_if(&self, mark: &'static str, is_reached: bool) {
         self.world().marks.reach_times(mark, is_reached.into());
     }
 
-    pub(super) fn trace(&self, line: std::fmt::Arguments<'_>) {
+    pub(crate) fn trace(&self, line: std::fmt::Arguments<'_>) {
         let now = self.now();
         self.world().trace.line(format_args!("{now} {line}"));
     }
 
     /// Sleeps for a random time up to `longest`, and at least one step.
-    pub(super) async fn pause(&self, longest: Micros) {
+    pub(crate) async fn pause(&self, longest: Micros) {
         let end = self.now() + self.random.below(longest);
         until(|| (self.now() > end).then_some(())).await;
     }
 
-    pub(super) async fn within<T>(&self, timeout: Micros, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn within<T>(&self, timeout: Micros, work: impl Future<Output = T>) -> Option<T> {
         let end = self.now() + timeout;
         unless(|| self.now() > end, work).await
     }
@@ -157,7 +157,7 @@ impl Run {
         self.within(CALL_TIMEOUT, until(|| self.world().responses.remove(&call))).await
     }
 
-    pub(super) async fn propose(
+    pub(crate) async fn propose(
         &self,
         partition: PartitionId,
         operation: Operation,
@@ -172,7 +172,7 @@ impl Run {
         }
     }
 
-    pub(super) async fn read(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+    pub(crate) async fn read(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
         let (question, committed) =
             (Box::new(Query::Maintenance), self.world().checkers.committed.highest(partition));
         let event = |to, asker| SimEvent::Question { to, partition, question, committed, asker };
@@ -183,7 +183,7 @@ impl Run {
     }
 
     /// Retries an operation until every partition has committed it.
-    pub(super) async fn maintain_all(&self, operation: Operation) {
+    pub(crate) async fn maintain_all(&self, operation: Operation) {
         for partition in self.partitions() {
             while self.propose(partition, operation.clone()).await.is_err() {
                 self.pause(20 * MS).await;
