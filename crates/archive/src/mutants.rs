@@ -10,6 +10,8 @@ pub const ALL: &[&str] = &[
     "adoption-not-stored",
     "founding-term-not-raised",
     "founding-lease-not-raised",
+    "receipt-includes-the-tail",
+    "recovery-keeps-its-lineage",
 ];
 
 #[cfg(feature = "mutants")]

@@ -8,7 +8,7 @@ use sim::{Shape, marks};
 
 /// A run of at least this many partition seeds must reach every partition coverage mark.
 const SEEDS_FULL: u64 = 1_000;
-/// The same for cluster or backup seeds and their marks.
+/// The same for cluster, backup or recovery seeds and their marks.
 const CLUSTERS_FULL: u64 = 200;
 
 /// Run deterministic simulations of Outlast
@@ -43,6 +43,9 @@ pub(crate) struct Arguments {
     /// Simulate backup and restore with a faulty object store
     #[arg(long, conflicts_with_all = ["voters", "clusters"])]
     backups: bool,
+    /// Simulate permanent quorum loss and its recovery
+    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping"])]
+    recoveries: bool,
     /// Print the full trace to stdout
     #[arg(long)]
     pub(crate) trace: bool,
@@ -74,6 +77,8 @@ impl Arguments {
             (CLUSTERS_FULL, marks::FLAPPING)
         } else if self.backups {
             (CLUSTERS_FULL, marks::BACKUPS)
+        } else if self.recoveries {
+            (CLUSTERS_FULL, marks::RECOVERIES)
         } else {
             (SEEDS_FULL, marks::PARTITIONS)
         };
@@ -96,6 +101,8 @@ impl Arguments {
             &[Shape::Flapping]
         } else if self.backups {
             &[Shape::Backup]
+        } else if self.recoveries {
+            &[Shape::Recovery]
         } else {
             self.voters.as_ref().map_or(default, std::slice::from_ref)
         }

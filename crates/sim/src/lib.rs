@@ -2,6 +2,7 @@
 //!
 //! - [`cluster`]: the simulated world; [`control`]: its control plane
 //! - `backup`: archivers, retention and restores around two worlds
+//! - `recovery`: quorum loss, fences and recovery jobs around one world
 //! - [`faults`], [`workloads`]: its inputs
 //! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
@@ -25,6 +26,7 @@ pub mod marks;
 pub mod models;
 pub mod mutants;
 pub mod program;
+mod recovery;
 mod scenario;
 pub mod trace;
 pub mod violation;

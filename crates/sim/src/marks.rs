@@ -181,6 +181,33 @@ pub const FLAPPING: &[&str] = &[
     "policy holds the lease",
 ];
 
+/// Those of recovery runs.
+pub const RECOVERIES: &[&str] = &[
+    "possible loss was real",
+    "kept tail had been overwritten",
+    "kept tail had been committed",
+    "data loss impossible",
+    "data loss possible",
+    "data loss certain",
+    "recovered from the archive",
+    "recovered with a witness's entries",
+    "recovered in a joint configuration",
+    "recovered with a recovering survivor",
+    "recovered with a node that returned",
+    "recovered beside a healthy partition",
+    "recovered several partitions",
+    "recovery skipped lost messages",
+    "recovery parked messages",
+    "old lineage runs behind the fence",
+    "recovery planned again",
+    "recovery refused for lack of data",
+    "lost node needs an attestation",
+    "crash while founding a recovered partition",
+    "crash while sealing",
+    "crash while staging",
+    "crash while adopting",
+];
+
 impl Marks {
     /// A situation came up.
     pub fn reach(&mut self, mark: &'static str) {
@@ -191,7 +218,7 @@ impl Marks {
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
-                [PARTITIONS, WHOLE, FLAPPING, BACKUPS].iter().any(|list| list.contains(&mark)),
+                [PARTITIONS, WHOLE, FLAPPING, BACKUPS, RECOVERIES].iter().any(|list| list.contains(&mark)),
                 "mark {mark:?} is in a list"
             );
             *self.0.entry(mark).or_default() += times;
@@ -213,6 +240,6 @@ impl Marks {
     /// A line for each, in the order of the lists.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
-        PARTITIONS.iter().chain(WHOLE).chain(FLAPPING).chain(BACKUPS).map(line).collect()
+        PARTITIONS.iter().chain(WHOLE).chain(FLAPPING).chain(BACKUPS).chain(RECOVERIES).map(line).collect()
     }
 }

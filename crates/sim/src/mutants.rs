@@ -24,6 +24,8 @@ impl Mutant {
             &[Shape::Cluster]
         } else if FLAPPING.contains(&self.name) {
             &[Shape::Flapping]
+        } else if RECOVERIES.contains(&self.name) {
+            &[Shape::Recovery]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {
             &[Shape::Backup]
         } else {
@@ -155,6 +157,18 @@ const BACKUPS: &[&str] = &[
     "new-leader-forgets-freeze",
 ];
 
+/// Seeded bugs that need a recovery run.
+const RECOVERIES: &[&str] = &[
+    "minority-proves-no-loss",
+    "first-survivor-chosen",
+    "uncommitted-tail-dropped",
+    "lost-messages-awaited",
+    "past-seed-sets-ignored",
+    "receipt-includes-the-tail",
+    "recovery-keeps-its-lineage",
+    "sealed-table-deleted",
+];
+
 /// Seeded bugs that sit in what is not simulated, such as routing, or what no run reaches: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
     "older-leader-comes-back",
@@ -166,11 +180,6 @@ const ELSEWHERE: &[&str] = &[
     "queued-write-forgets-its-first-attempt",
     "table-named-before-its-sync",
     "moved-log-acknowledged",
-    "minority-proves-no-loss",
-    "first-survivor-chosen",
-    "uncommitted-tail-dropped",
-    "lost-messages-awaited",
-    "past-seed-sets-ignored",
     "catalog-fences-ignored",
     "seed-set-reported-early",
 ];

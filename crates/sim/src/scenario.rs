@@ -21,6 +21,7 @@ use crate::faults;
 use crate::forced_recovery;
 use crate::log_alone;
 use crate::marks::Marks;
+use crate::recovery;
 use crate::violation::{self, Violation, require};
 use crate::whole;
 use crate::witness;
@@ -48,6 +49,8 @@ pub enum Shape {
     Cluster,
     /// A hub that is backed up and then restored.
     Backup,
+    /// A hub whose partitions lose their quorum and are recovered.
+    Recovery,
 }
 
 impl std::fmt::Display for Shape {
@@ -58,6 +61,7 @@ impl std::fmt::Display for Shape {
             Self::Flapping => f.write_str("--flapping"),
             Self::Cluster => f.write_str("--clusters"),
             Self::Backup => f.write_str("--backups"),
+            Self::Recovery => f.write_str("--recoveries"),
         }
     }
 }
@@ -120,6 +124,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
         Shape::Flapping => return crate::flapping::run(options),
         Shape::Cluster => play_in(whole::world(options.seed, options.keep_trace), whole::play),
         Shape::Backup => backup::play(options),
+        Shape::Recovery => recovery::play(options),
     };
     match played {
         Ok(()) => Ok(report(&world)),

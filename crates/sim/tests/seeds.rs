@@ -40,8 +40,8 @@ fn trace(seed: u64, shape: Shape) -> Vec<u8> {
 #[test]
 fn same_seed_in_two_processes_gives_the_same_trace_byte_for_byte() {
     for seed in 0..10 {
-        // Cluster and backup runs take longer, and a few have all there is to them.
-        let longer = [Shape::Cluster, Shape::Backup].into_iter().filter(|_| seed < 3);
+        // These runs take longer, and a few have all there is to them.
+        let longer = [Shape::Cluster, Shape::Backup, Shape::Recovery].into_iter().filter(|_| seed < 3);
         for shape in [Shape::Voters(1), Shape::Voters(3)].into_iter().chain(longer) {
             let first = trace(seed, shape);
             assert!(first.len() > 1000, "seed {seed} does something");

@@ -17,12 +17,13 @@ const LEDGER: &str = "soak.tsv";
 const HEADER: &str = "program\tshape\tfrom\tseeds\toutcome\n";
 const MINUTES: u64 = 60;
 /// Of each shape at once, so that each has its turn.
-const SHAPES: [(&str, u64); 5] = [
+const SHAPES: [(&str, u64); 6] = [
     ("--voters 1", 2_000),
     ("--voters 3", 1_000),
     ("--clusters", 500),
     ("--flapping", 200),
     ("--backups", 500),
+    ("--recoveries", 500),
 ];
 /// Exceeds the rate of any machine, so that the seed ranges of successive soaks do not overlap.
 const SEEDS_PER_SECOND: u64 = 1_000;

@@ -18,7 +18,7 @@ use storage::tables::{Applied, Tables, snapshot};
 use super::{Entries, Meter, StagedTable, table};
 use crate::objects::LogEntry;
 use crate::partition_log::PartitionLog;
-use crate::{Archive, Error};
+use crate::{Archive, Error, mutants};
 
 const PAGE_BYTES: usize = 1 << 20;
 
@@ -115,7 +115,9 @@ pub fn replay_tail(
         }
         table.view(maintenance::cursors)
     };
-    let committed = replay_through(table, selected.commit)?;
+    let commit =
+        if mutants::active("receipt-includes-the-tail") { selected.last.index } else { selected.commit };
+    let committed = replay_through(table, commit)?;
     let complete_until = Some(table.view(view::meta)?.at.into());
     let mut cursors = replay_through(table, selected.last.index)?;
     for channel in &mut cursors {
@@ -129,10 +131,12 @@ pub fn replay_tail(
 /// Durably appends the entry that starts the new lineage to a table that [`replay_tail`] has finished.
 pub fn adopt(table: StagedTable, job: &RecoveryJob, part: &PartitionRecovery) -> Result<AdoptedTable, Error> {
     check_position(&table, part)?;
-    Ok(AdoptedTable {
-        partition: part.partition,
-        digest: table.adopt(job.adoption(part), part.selected.term)?,
-    })
+    let operation = if mutants::active("recovery-keeps-its-lineage") {
+        maintenance::Operation::Freeze(job.freeze_reason())
+    } else {
+        job.adoption(part)
+    };
+    Ok(AdoptedTable { partition: part.partition, digest: table.adopt(operation, part.selected.term)? })
 }
 
 fn check_position(table: &StagedTable, part: &PartitionRecovery) -> Result<(), Error> {

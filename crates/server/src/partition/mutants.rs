@@ -57,6 +57,7 @@ pub const ALL: &[&str] = &[
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",
     "founded-at-every-start",
+    "sealed-table-deleted",
     "raft-entries-not-retained",
     "unarchived-entries-compacted",
     "frozen-leader-accepts-commands",

@@ -33,14 +33,14 @@ pub(crate) fn definition(name: &str, partitions: u32) -> CreateHub {
 }
 
 pub(crate) fn registration(id: u64) -> RegisterNode {
-RegisterNode {
-                name: format!("node-{id}"),
-                address: format!("node-{id}:7000"),
-                fault_domain: format!("/site-0/rack-{id}"),
-                site: "site-0".to_owned(),
-                join: format!("node-{id} joins a cluster").into(),
-                ..RegisterNode::default()
-            }
+    RegisterNode {
+        name: format!("node-{id}"),
+        address: format!("node-{id}:7000"),
+        fault_domain: format!("/site-0/rack-{id}"),
+        site: "site-0".to_owned(),
+        join: format!("node-{id} joins a cluster").into(),
+        ..RegisterNode::default()
+    }
 }
 
 impl<'a> Catalog<'a> {

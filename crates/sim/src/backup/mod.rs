@@ -43,7 +43,7 @@ fn source(Options { seed, keep_trace, .. }: Options, random: &SimEntropy) -> Wor
     let nodes: usize = if random.chance(350) { 1 } else { 3 };
     let (voters, partitions) = (nodes as u64, 2 + u32::from(random.chance(300)));
     let unarchived_bytes = if random.chance(500) { 6 << 10 } else { usize::MAX };
-    let backup = Some(BackupSetup { unarchived_bytes, origin: None });
+    let backup = Some(BackupSetup { unarchived_bytes, origin: None, is_recovery: false });
     let setup = Setup {
         seed,
         voters,

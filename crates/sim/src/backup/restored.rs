@@ -73,7 +73,8 @@ fn staged_tables(run: &Run, job: &RestoreJob, disk: &SimDisk) -> Result<Vec<Refe
 
 /// The clients move to the new world and repeat their scripts, so every orchestration must reach the same result.
 fn successor(source: &mut World, job: &RestoreJob, references: Vec<Reference>) -> World {
-    let backup = Some(BackupSetup { unarchived_bytes: 0, origin: Some(job.origin.clone()) });
+    let backup =
+        Some(BackupSetup { unarchived_bytes: 0, origin: Some(job.origin.clone()), is_recovery: false });
     let setup = Setup { voters: 1, nodes: source.setup.voters, witness: false, backup, ..source.setup };
     let mut world = World::new(setup, Vec::new(), false);
     swap(&mut world.trace, &mut source.trace);

@@ -21,6 +21,12 @@ pub struct Committed {
 }
 
 impl Committed {
+    /// The partition starts a new lineage, which reuses indexes.
+    pub fn forget(&mut self, partition: PartitionId) {
+        self.terms.retain(|(of, _), _| *of != partition);
+        self.highest.remove(&partition);
+    }
+
     /// How far any replica is known to have committed: what a read must see from here on.
     pub fn highest(&self, partition: PartitionId) -> u64 {
         self.highest.get(&partition).copied().unwrap_or(0)

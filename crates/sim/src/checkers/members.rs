@@ -30,6 +30,11 @@ pub struct Members {
 }
 
 impl Members {
+    /// The partition starts a new lineage, which reuses indexes.
+    pub fn forget(&mut self, partition: PartitionId) {
+        self.seen.retain(|(of, _), _| *of != partition);
+    }
+
     /// A replica has applied its log up to `index`.
     pub fn on_applied(&mut self, partition: PartitionId, group: &Group, index: u64) -> Result<(), Violation> {
         let Some(members) = group.members_at(index).filter(|_| index > 0) else { return Ok(()) };

@@ -74,7 +74,7 @@
 //! | NoSiteIsNeededOnTheWay   | `control::sites` |
 //! | ClusterSettles           | `control::settled` |
 //!
-//! The invariants of backup runs are in [`backup::Violation`].
+//! The invariants of backup runs are in [`backup::Violation`], and those of recovery runs in [`recovery::Violation`].
 //!
 //! A checker observes events and reports violations. It never affects the run.
 
@@ -94,6 +94,7 @@ pub mod members;
 pub mod outcomes;
 pub mod owners;
 pub mod records;
+pub mod recovery;
 pub mod reference;
 pub mod results;
 pub mod serving;
@@ -133,6 +134,6 @@ pub struct Checkers {
     pub histories: histories::Histories,
     /// How orchestrations end.
     pub outcomes: outcomes::Outcomes,
-    /// Each partition's committed log and its states. Empty except in backup runs.
+    /// Each partition's committed log and its states. Empty except in backup and recovery runs.
     pub references: Vec<reference::Reference>,
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use archive::objects::LogEntry;
 use bytes::Bytes;
+use engine::catalog::recovery::RecoveryJob;
 use engine::id::{LogId, PartitionId};
 use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{self, Channel, Maintenance, Operation};
@@ -141,7 +142,10 @@ impl Reference {
         if !data.is_empty() {
             let entry = Entry::decode(data.clone()).expect("a leader encoded it");
             let is_exempt = matches!(entry.command, Some(Command::Maintain(_) | Command::RaiseEpoch(_)));
-            FrozenHasNoEffects.require(is_exempt || !self.is_frozen(index - 1), || {
+            // The payloads of a repair pass a recovery's freeze.
+            let may_be_repair = matches!(entry.command, Some(Command::StorePayload(_)))
+                && self.last().1.maintenance.freezes.iter().any(|it| RecoveryJob::frozen_by(it).is_some());
+            FrozenHasNoEffects.require(is_exempt || may_be_repair || !self.is_frozen(index - 1), || {
                 format!("entry {index} is {:?}", entry.command)
             })?;
             if !matches!(&entry.command, Some(Command::Maintain(it)) if matches!(it.operation, Some(Operation::Progress(_))))

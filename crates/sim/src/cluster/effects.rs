@@ -70,7 +70,7 @@ impl World {
                 // A thaw starts a new leadership.
                 if self.resident(life, partition).is_some_and(|it| it.core.is_frozen()) {
                     self.marks.reach("leader elected while frozen");
-                } else {
+                } else if !self.setup.is_recovery() {
                     self.begin_courier(life, partition);
                     self.begin_ticker(life, partition);
                 }

@@ -15,7 +15,7 @@ use platform::fault::{SimClock, SimDisk};
 use replication::{Config, Group, Limits, ReplicaId, SyncLevel};
 use server::dispatch::Work;
 use server::node::cluster::corrupt_replicas::CorruptReplicas;
-use server::node::founding::{founding_index, open_group};
+use server::node::founding::{founding_index, is_founding, open_group};
 use server::node::{meet_damage, take_replaced};
 use server::partition::budget::Budget;
 use server::partition::clock::{AgreedTime, StampClock};
@@ -61,20 +61,27 @@ pub struct Setup {
     pub sites: u64,
     /// The last of the first voters, or the last site, is a witness.
     pub witness: bool,
-    /// Set in backup runs.
+    /// Set in backup and recovery runs.
     pub backup: Option<BackupSetup>,
 }
 
-/// What a backup run adds to a [`Setup`].
+/// What a backup or recovery run adds to a [`Setup`].
 #[derive(Debug, Clone)]
 pub struct BackupSetup {
     /// Bytes of unarchived entries that a replica retains before it leaves a gap.
     pub unarchived_bytes: usize,
     /// Set if the hub was restored. The first node is its founder.
     pub origin: Option<Origin>,
+    /// A recovery run opens the replicas itself, and has no workload whose result data loss would change.
+    pub is_recovery: bool,
 }
 
 impl Setup {
+    /// See [`BackupSetup::is_recovery`].
+    pub fn is_recovery(&self) -> bool {
+        self.backup.as_ref().is_some_and(|backup| backup.is_recovery)
+    }
+
     /// The replica that a node has of every partition, where there is no catalog.
     pub fn replica_on(&self, NodeId(node): NodeId) -> u64 {
         let is_witness = self.witness && node == self.voters;
@@ -425,7 +432,11 @@ impl Process {
             suspects: CorruptReplicas::default(),
             control: Control::default(),
             // Without a catalog there are no seeds.
-            serving: if setup.sites > 0 { Serving::not_yet(clock.clone()) } else { Serving::default() },
+            serving: if setup.sites > 0 || setup.is_recovery() {
+                Serving::not_yet(clock.clone())
+            } else {
+                Serving::default()
+            },
             ticks: 0,
             clock: StampClock::new(clock, agreed.clone()),
             agreed,
@@ -449,7 +460,7 @@ impl Process {
             may_have_company: false,
             founded: None,
         };
-        for partition in (0..setup.partitions).map(PartitionId) {
+        for partition in (0..setup.partitions).map(PartitionId).filter(|_| !setup.is_recovery()) {
             process.open(setup, disk, partition, &seated)?;
         }
         Ok(process)
@@ -482,6 +493,8 @@ impl Process {
         let log = self.recovered.remove(&key);
         let origin = setup.backup.as_ref().and_then(|backup| backup.origin.as_ref());
         let founding = origin.and_then(|origin| founding_index((origin, partition), seated, log.as_ref()));
+        let founding =
+            founding.or(seated.founded.filter(|_| is_founding(seated, log.as_ref())).map(|it| it.index));
         if founding.is_some() {
             snapshot::install(disk, &staged_path(partition), &tables_path(partition))?;
         }
@@ -502,7 +515,8 @@ impl Process {
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
         let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
-        let parts = Parts { machine, group, tables, lineage: Origin::lineage_of(origin), tuning };
+        let lineage = seated.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
+        let parts = Parts { machine, group, tables, lineage, tuning };
         let core = Partition::open(parts)?;
         self.residents.insert(partition, HostedReplica::new(core, seated));
         Ok(())

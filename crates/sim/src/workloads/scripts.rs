@@ -83,6 +83,9 @@ type Events = BTreeMap<String, Vec<String>>;
 
 /// The scripts of a run.
 pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
+    if setup.is_recovery() {
+        return Vec::new();
+    }
     let random = SimEntropy::new(seed);
     let count = 2 + random.below(5);
     let names: Vec<String> = (0..count).map(|at| format!("order-{at}-{:x}", random.below(0xffff))).collect();

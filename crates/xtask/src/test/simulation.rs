@@ -15,12 +15,13 @@ use super::tally::Tally;
 use crate::process::program;
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
-const PARTS: [(&str, &str); 5] = [
+const PARTS: [(&str, &str); 6] = [
     ("partition seeds", "--seeds 1000 --cover-within 4000"),
     ("seeded bugs", "--mutants --seeds 2000"),
     ("flapping seeds", "--flapping --seeds 200"),
     ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
     ("backup seeds", "--backups --seeds 200 --cover-within 4000"),
+    ("recovery seeds", "--recoveries --seeds 200 --cover-within 4000"),
 ];
 const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
 /// A part that hangs is ended after this, far over what it needs beside the other sections.

@@ -18,7 +18,7 @@ use storage::tables::{Options, snapshot};
 use storage::{Applied, GroupKey, GroupLog};
 
 use super::catalog_cache::replace;
-use crate::partition::evidence;
+use crate::partition::{evidence, mutants};
 
 /// The quarantine files of one partition and lineage.
 #[derive(Debug, Clone)]
@@ -106,6 +106,9 @@ impl SealFiles {
 
     /// Durably moves the table into the quarantine directory, next to any earlier one of its name.
     pub fn quarantine_table(&self) -> io::Result<()> {
+        if mutants::active("sealed-table-deleted") {
+            return Ok(());
+        }
         let (mut to, mut copies) = (self.path("redb"), 1);
         while self.disk.exists(&to)? {
             copies += 1;
