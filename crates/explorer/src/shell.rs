@@ -22,7 +22,7 @@ impl CommandLine {
     pub(crate) fn option(mut self, name: &str, value: &str) -> Self {
         if !value.is_empty() {
             let separator = if value.starts_with('-') { '=' } else { ' ' };
-            self.options += &format!(" --{name}{separator}{}", quote(value));
+            self.options += &format!(" --{name}{separator}{}", api::shell_word(value));
         }
         self
     }
@@ -38,7 +38,7 @@ impl CommandLine {
 impl fmt::Display for CommandLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { verb, arguments, options } = self;
-        let quoted: String = arguments.iter().map(|it| " ".to_owned() + &quote(it)).collect();
+        let quoted: String = arguments.iter().map(|it| " ".to_owned() + &api::shell_word(it)).collect();
         if arguments.iter().any(|it| it.starts_with('-')) {
             write!(f, "outlast {verb}{options} --{quoted}")
         } else {
@@ -51,15 +51,6 @@ impl maud::Render for CommandLine {
     fn render(&self) -> maud::Markup {
         crate::view::command(&self.to_string())
     }
-}
-
-fn quote(word: &str) -> String {
-    if !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_./:@,".contains(it)) {
-        return word.to_owned();
-    }
-    // A terminal would act on pasted control characters, even between quotes.
-    let word = word.replace(['\r', '\n', '\t'], " ").replace(char::is_control, "\u{fffd}");
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
