@@ -29,6 +29,7 @@ mod node;
 mod partitions;
 mod problem;
 mod recoveries;
+mod data_loss;
 mod shell;
 mod recovery;
 mod schedules;
@@ -53,6 +54,7 @@ pub use node::*;
 pub use partitions::*;
 pub use problem::*;
 pub use recoveries::*;
+pub use data_loss::*;
 pub use shell::shell_word;
 pub use recovery::*;
 pub use schedules::*;
@@ -81,6 +83,7 @@ pub fn operations() -> Vec<Operation> {
         node::operations(),
         partitions::operations(),
         recoveries::operations(),
+        data_loss::operations(),
         recovery::operations(),
         schedules::operations(),
         search::operations(),

@@ -26,6 +26,7 @@ pub(crate) mod permits;
 mod problem;
 mod queued;
 mod recoveries;
+mod data_loss;
 mod route_table;
 mod routes;
 mod schedules;

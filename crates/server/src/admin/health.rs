@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::{ClusterHealth, HealthFinding, HealthState, LockSummary, SCHEMA, SubjectHealth};
 use engine::catalog::health::{self, Finding, Health, Kind, Policy, Report, Subject, Verdict};
 use engine::catalog::placement::Cluster;
-use engine::catalog::{EDITION, Lease};
+use engine::catalog::{EDITION, HubView, Lease};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
@@ -80,6 +80,9 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     }
     for hub in &work {
         found.entry(Kind::Hub(hub.hub).into()).and_modify(|findings| findings.extend(work_findings(hub)));
+    }
+    for hub in &layout.hubs {
+        found.entry(Kind::Hub(hub.id).into()).and_modify(|it| it.extend(automatic_recovery_finding(hub)));
     }
     for lease in leases {
         if let Some(findings) = found.get_mut(&Subject::from(Kind::Hub(HubId(lease.hub)))) {
@@ -170,6 +173,12 @@ fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Findi
         Health::Warning,
         format!("the hub will stall if site {owner:?} fails: {why}"),
     ))
+}
+
+fn automatic_recovery_finding(hub: &HubView) -> Option<Finding> {
+    let seconds = hub.recovery.as_ref()?.quorum_loss_wait?;
+    let detail = format!("after {seconds}s without a quorum, partitions are recovered automatically and may lose data");
+    Some(Finding::own("quorum_loss_wait", Health::Warning, detail))
 }
 
 fn quorum_finding(lack: QuorumLoss) -> Finding {

@@ -7,6 +7,7 @@ use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
 use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
 use engine::id::{Lineage, PartitionId};
 use engine::partition::maintenance::{Cursors, Operation, ParkedId, ParkedMessage};
+use engine::partition::relations::Fact;
 use futures_util::future::{join_all, try_join_all};
 use tokio::sync::watch;
 
@@ -56,6 +57,17 @@ impl Hub {
             QueryResult::Parked(messages) => Ok(messages),
             _ => Err(mismatch()),
         }
+    }
+
+    /// A partition's sides of its parent, child, lock and call relations, read page by page.
+    pub(crate) async fn relation_facts(&self, partition: PartitionId) -> Result<Vec<Fact>, Unavailable> {
+        let (mut facts, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
+        while let Some(cursor) = next {
+            let QueryResult::Relations(page) = self.question(partition, Query::Relations(cursor)).await? else { return Err(mismatch()) };
+            facts.extend(page.facts);
+            next = page.next;
+        }
+        Ok(facts)
     }
 
     /// Commits an operation in every partition. One that fails does not keep it from the others.

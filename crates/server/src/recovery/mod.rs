@@ -2,8 +2,14 @@
 //!
 //! `plan` forecasts a recovery and records it in the catalog. `runner` executes this node's share of every job, with
 //! `staging` for the tables. `receipt` describes jobs, and `parked` resolves the messages that they leave in doubt.
+//! `decision` and `relations` deal with data loss. `automatic` applies a hub's `policy` and asks its `handler`.
 //! The job's state machine is `engine::catalog::recovery`.
 
+mod automatic;
+mod decision;
+mod handler;
+mod policy;
+mod relations;
 mod parked;
 mod plan;
 mod receipt;
@@ -14,3 +20,6 @@ pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
 pub use receipt::receipt;
 pub use runner::run;
+pub use decision::decide;
+pub use policy::{describe_policy, set_policy};
+pub use relations::broken_relations;

@@ -59,6 +59,7 @@ pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
         biased;
         () = stop => {}
         () = staging::serve_logs(node) => {}
+        () = Box::pin(super::automatic::run(&service)) => {}
         () = discover => {}
     }
     drivers.shutdown().await;

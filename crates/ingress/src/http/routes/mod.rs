@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, entities, feed, leases, queued, recoveries, schedules, session, singletons,
+    access, backup, cluster, data_loss, entities, feed, leases, queued, recoveries, schedules, session, singletons,
     specification, upgrade,
 };
 
@@ -37,6 +37,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         leases::routes::routes(),
         queued::routes(),
         recoveries::routes(),
+        data_loss::routes(),
         actions::routes(),
         hubs::routes(),
         instances::routes(),

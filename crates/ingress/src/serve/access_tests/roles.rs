@@ -57,6 +57,8 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("GET", "/api/v1/restores/{number}", READERS),
     ("POST", "/api/v1/hubs/{hub}/recovery-plans", RECOVERY),
     ("POST", "/api/v1/hubs/{hub}/recoveries", RECOVERY),
+    ("POST", "/api/v1/recoveries/{number}/decision", RECOVERY),
+    ("POST", "/api/v1/hubs/{hub}/recovery-policy", RECOVERY),
     ("GET", "/api/v1/recoveries", READERS),
     ("GET", "/api/v1/recoveries/{number}", READERS),
     ("GET", "/api/v1/hubs/{hub}/parked-messages", READERS),

@@ -1,6 +1,8 @@
 //! `outlast recovery`: quorum loss and the recoveries that end it.
 
+mod decide;
 mod parked;
+mod policy;
 mod receipts;
 pub(super) mod recover;
 pub(super) mod replicas;
@@ -23,6 +25,10 @@ pub(crate) enum Recovery {
         /// Recovery id
         id: u32,
     },
+    /// After possible data loss, keep what survived or restore the task hub from its backup
+    Decide(decide::Decide),
+    /// Show or change a task hub's quorum loss wait and data-loss handler
+    Policy(policy::Policy),
     /// List, resend or drop the messages whose delivery a recovery could not confirm
     Parked(parked::Parked),
 }
@@ -34,6 +40,8 @@ impl Recovery {
             Self::List => receipts::list(global).await,
             Self::Show { id } => receipts::show(id, global).await,
             Self::Parked(parked) => parked.run(global).await,
+            Self::Decide(decide) => decide.run(global).await,
+            Self::Policy(policy) => policy.run(global).await,
         }
     }
 }

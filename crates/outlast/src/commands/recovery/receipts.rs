@@ -38,18 +38,44 @@ pub(super) async fn list(global: &Global) -> Result<Exit, Failed> {
 }
 
 pub(super) async fn show(id: u32, global: &Global) -> Result<Exit, Failed> {
-    print(&Client::of(global).send(api::show_recovery_receipt(id)).await?, global)
+    print(&Client::of(global).send(api::show_recovery_receipt(id)).await?, global).await
 }
 
-pub(super) fn print(receipt: &Document<api::Recovery>, global: &Global) -> Result<Exit, Failed> {
-    output::show(receipt, &Vec::from_iter(COLUMNS.iter().map(|it| column(it.title, it.cell))), global)?;
+pub(super) async fn print(receipt: &Document<api::Recovery>, global: &Global) -> Result<Exit, Failed> {
+    let (mut receipt, relations) = (receipt.clone(), broken_relations(receipt, global).await);
+    if let Some(relations) = &relations {
+        receipt.annotate("broken_relations", relations.json.clone());
+    }
+    output::show(&receipt, &Vec::from_iter(COLUMNS.iter().map(|it| column(it.title, it.cell))), global)?;
     if is_table(global) {
         output::print(&partitions_text(&receipt.partitions))?;
+        relations.iter().try_for_each(|it| output::print(&relations_text(it)))?;
     }
     if let Some(next) = &receipt.next {
         global.hint(&format!("next: {}", cell::plain(next)));
     }
     Ok(Exit::Done)
+}
+
+/// Scans the hub if the recovered partitions run and may have lost data. A failed scan does not hide the receipt.
+async fn broken_relations(receipt: &api::Recovery, global: &Global) -> Option<Document<api::BrokenRelations>> {
+    use RecoveryStage::{AwaitingDecision, Done, Replicating, Thawing};
+    let is_running = matches!(receipt.stage, AwaitingDecision | Replicating | Thawing | Done);
+    if !is_running || receipt.data_loss == api::DataLossRisk::Impossible {
+        return None;
+    }
+    global.hint("checking parent, child and lock relations");
+    let scan = Client::of(global).send(api::list_broken_relations(&receipt.hub)).await;
+    let explain = |failed: &Failed| {
+        global.hint(&format!("the check failed: {}; repeat it with `outlast recovery show {}`", failed.happened(), receipt.id));
+    };
+    scan.inspect_err(explain).ok()
+}
+
+fn relations_text(broken: &api::BrokenRelations) -> String {
+    let mut lines = vec![format!("\nBroken relations: {}", broken.count)];
+    lines.extend(broken.relations.iter().map(|it| format!("  {}\n    {}", cell::plain(&it.problem), cell::plain(&it.remedy))));
+    lines.join("\n") + "\n"
 }
 
 /// One paragraph for each partition of a plan or receipt.

@@ -80,7 +80,7 @@ impl Recover {
         global
             .hint(&format!("recovery {id} continues even if this command ends: outlast recovery show {id}"));
         let receipt = receipts::wait(&client, id, global).await?;
-        receipts::print(&receipt, global)?;
+        receipts::print(&receipt, global).await?;
         let why = match receipt.stage {
             RecoveryStage::AwaitingApproval => "the sealed replicas hold less than the plan said",
             RecoveryStage::Superseded => {

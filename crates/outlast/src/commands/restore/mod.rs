@@ -53,7 +53,7 @@ impl RestoreHubs {
             .map(|hub| api::RestoreTarget { hub, new_name: new_names.next(), replace })
             .collect();
         review
-            .run(api::plan_restore(&api::RestoreRequest { hubs, source: source.body(), no_preview }), global)
+            .run(api::plan_restore(&api::RestoreRequest { hubs, source: source.body(), no_preview }), None, global)
             .await
     }
 }
@@ -91,24 +91,22 @@ impl RestoreCluster {
                     cluster,
                     skip,
                     with_credentials,
-                }),
-                global,
-            )
-            .await
+                }), None, global).await
     }
 }
 
 #[derive(Debug, Args)]
-struct Review {
-    /// Show the plan without restoring anything
+pub(super) struct Review {
+    /// Show the plan without changing anything
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
-    consent: Consent,
+    pub(super) consent: Consent,
 }
 
 impl Review {
-    async fn run(self, planning: api::Request<api::BackupTask>, global: &Global) -> Result<Exit, Failed> {
+    /// `decision` is recorded between the confirmation and the start.
+    pub(super) async fn run(self, planning: api::Request<api::BackupTask>, decision: Option<api::Request<api::Recovery>>, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         let task = client.dry_if(true).send(planning).await?.value.id;
         let result = progress::follow_task(&client, &task, "planning", global).await?;
@@ -132,6 +130,9 @@ impl Review {
             None if plan.hubs.iter().any(|it| it.replaces) => format!("replace {hubs} with the backup"),
             None => format!("create {hubs} from the backup"),
         })?;
+        if let Some(decision) = decision {
+            client.send(decision).await?;
+        }
         let started =
             client.send(api::start_restores(&api::StartRestores { plan: task })).await.map_err(|failed| {
                 if plan.cluster.is_some() {

@@ -1,0 +1,100 @@
+//! What follows a recovery that may have lost data: the decision, broken relations, and the policy that automates both.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::Recovery;
+use crate::client::operations;
+
+operations! {
+    /// Records the decision about a recovery's data loss.
+    fn decide_recovery(number: u32) -> Recovery = POST "/api/v1/recoveries/{number}/decision", body: DecideRequest;
+    /// Lists the relations that data loss has broken.
+    fn list_broken_relations(hub: &str) -> BrokenRelations = GET "/api/v1/hubs/{hub}/broken-relations";
+    /// Returns a task hub's recovery policy.
+    fn show_recovery_policy(hub: &str) -> RecoveryPolicy = GET "/api/v1/hubs/{hub}/recovery-policy";
+    /// Changes a task hub's recovery policy.
+    fn set_recovery_policy(hub: &str) -> RecoveryPolicy = POST "/api/v1/hubs/{hub}/recovery-policy", body: RecoveryPolicyChange;
+}
+
+/// The response to possible or certain data loss.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DataLossDecision {
+    /// Thaw the partitions with the data that survived.
+    Keep,
+    /// Leave them frozen until the task hub is replaced from its backup.
+    Restore,
+}
+
+/// A decision about a recovery's data loss.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DecideRequest {
+    /// What to do.
+    pub decision: DataLossDecision,
+    /// Thaw without waiting for the hub's minimum number of replicas.
+    #[serde(default)]
+    pub accept_single_copy: bool,
+}
+
+/// The relations of a task hub that are broken now.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct BrokenRelations {
+    /// Schema version.
+    pub schema: u32,
+    /// How many there are.
+    pub count: usize,
+    /// The first 1,000. Repaired ones make room for the rest.
+    pub relations: Vec<BrokenRelation>,
+}
+
+/// A relation of which one side was lost.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct BrokenRelation {
+    /// `lost_child`, `lost_parent`, `lost_lock`, `lost_lock_request`, `orphaned_lock` or `lost_call`.
+    pub kind: String,
+    /// The parent, lock holder or caller.
+    pub instance: String,
+    /// The child or entity, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other: Option<String>,
+    /// The consequence.
+    pub problem: String,
+    /// A shell command that resolves it once the hub is thawed.
+    pub remedy: String,
+}
+
+/// What a task hub does without an operator after quorum loss.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct RecoveryPolicy {
+    /// Schema version.
+    pub schema: u32,
+    /// The task hub.
+    pub hub: String,
+    /// How long a partition lacks a quorum before the cluster recovers it. Absent: for ever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_loss_wait_seconds: Option<u32>,
+    /// The data-loss handler, as `HUB/ORCHESTRATION`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handler: Option<String>,
+}
+
+/// A change of a recovery policy. Absent values are kept.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent JSON fields")]
+pub struct RecoveryPolicyChange {
+    /// A duration such as `30m`, or `infinite`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_loss_wait: Option<String>,
+    /// Required with a finite wait.
+    #[serde(default)]
+    pub accept_data_loss: bool,
+    /// An orchestration in another task hub, as `HUB/ORCHESTRATION`, or `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handler: Option<String>,
+    /// Return the resulting policy without storing it.
+    #[serde(default)]
+    pub dry_run: bool,
+}
