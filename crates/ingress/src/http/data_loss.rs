@@ -31,7 +31,11 @@ pub(super) fn routes() -> Vec<Route> {
     request_body = DecideRequest,
     responses((status = 200, body = Recovery))
 )]
-async fn decide(State(app): State<App>, NumberPath(id): NumberPath, Json(request): Json<DecideRequest>) -> Result<JsonBody<Recovery>, Problem> {
+async fn decide(
+    State(app): State<App>,
+    NumberPath(id): NumberPath,
+    Json(request): Json<DecideRequest>,
+) -> Result<JsonBody<Recovery>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let node = app.node()?;
     let job = Box::pin(recovery::decide(node, id, request, app.caller()?.name())).await?;
@@ -47,7 +51,10 @@ async fn decide(State(app): State<App>, NumberPath(id): NumberPath, Json(request
     params(("hub" = String, Path)),
     responses((status = 200, body = BrokenRelations))
 )]
-async fn relations(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<BrokenRelations>, Problem> {
+async fn relations(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<BrokenRelations>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     Ok(JsonBody(Box::pin(recovery::broken_relations(app.node()?, &hub)).await?))
 }
@@ -59,7 +66,10 @@ async fn relations(State(app): State<App>, HubPath(hub): HubPath) -> Result<Json
     params(("hub" = String, Path)),
     responses((status = 200, body = RecoveryPolicy))
 )]
-async fn show_policy(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<RecoveryPolicy>, Problem> {
+async fn show_policy(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+) -> Result<JsonBody<RecoveryPolicy>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     Ok(JsonBody(recovery::describe_policy(&app.node()?.current_hub(&hub).await?.0)))
 }
@@ -72,7 +82,13 @@ async fn show_policy(State(app): State<App>, HubPath(hub): HubPath) -> Result<Js
     request_body = RecoveryPolicyChange,
     responses((status = 200, body = RecoveryPolicy))
 )]
-async fn set_policy(State(app): State<App>, HubPath(hub): HubPath, Json(change): Json<RecoveryPolicyChange>) -> Result<JsonBody<RecoveryPolicy>, Problem> {
+async fn set_policy(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    Json(change): Json<RecoveryPolicyChange>,
+) -> Result<JsonBody<RecoveryPolicy>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    Ok(JsonBody(Box::pin(recovery::set_policy(app.backend.backup()?, &hub, &change, app.caller()?.name())).await?))
+    Ok(JsonBody(
+        Box::pin(recovery::set_policy(app.backend.backup()?, &hub, &change, app.caller()?.name())).await?,
+    ))
 }

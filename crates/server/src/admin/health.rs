@@ -177,7 +177,9 @@ fn lease_finding(layout: &Layout, lease: &Lease, now: Timestamp) -> Option<Findi
 
 fn automatic_recovery_finding(hub: &HubView) -> Option<Finding> {
     let seconds = hub.recovery.as_ref()?.quorum_loss_wait?;
-    let detail = format!("after {seconds}s without a quorum, partitions are recovered automatically and may lose data");
+    let detail = format!(
+        "after {seconds}s without a quorum, partitions are recovered automatically and may lose data"
+    );
     Some(Finding::own("quorum_loss_wait", Health::Warning, detail))
 }
 

@@ -63,7 +63,10 @@ impl Hub {
     pub(crate) async fn relation_facts(&self, partition: PartitionId) -> Result<Vec<Fact>, Unavailable> {
         let (mut facts, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
         while let Some(cursor) = next {
-            let QueryResult::Relations(page) = self.question(partition, Query::Relations(cursor)).await? else { return Err(mismatch()) };
+            let QueryResult::Relations(page) = self.question(partition, Query::Relations(cursor)).await?
+            else {
+                return Err(mismatch());
+            };
             facts.extend(page.facts);
             next = page.next;
         }

@@ -37,13 +37,22 @@ pub(super) async fn run(service: &BackupService) {
         for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
             let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
             if logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
-                tracing::warn!(code = codes::RECOVERY_BLOCKED.id, hub = hub.name, error, "automatic recovery is postponed");
+                tracing::warn!(
+                    code = codes::RECOVERY_BLOCKED.id,
+                    hub = hub.name,
+                    error,
+                    "automatic recovery is postponed"
+                );
             }
         }
     }
 }
 
-async fn apply_policy(service: &BackupService, hub: &HubView, jobs: &[RecoveryJob]) -> Result<(), BackupError> {
+async fn apply_policy(
+    service: &BackupService,
+    hub: &HubView,
+    jobs: &[RecoveryJob],
+) -> Result<(), BackupError> {
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.is_founding() {
             return Ok(());
@@ -56,7 +65,8 @@ async fn apply_policy(service: &BackupService, hub: &HubView, jobs: &[RecoveryJo
     let mut lost = service.node().lost_quorums();
     lost.retain(|(id, _), _| *id == hub.id);
     // One plan covers all of them, so the latest loss counts.
-    if lost.values().max().is_some_and(|since| since.plus(Duration::from_secs(wait.into())) <= service.now()) {
+    if lost.values().max().is_some_and(|since| since.plus(Duration::from_secs(wait.into())) <= service.now())
+    {
         let partitions = lost.keys().map(|(_, partition)| partition.0).collect();
         let request = RecoverRequest { partitions, ..RecoverRequest::default() };
         let mut plan = Box::pin(plan(service, &request, &hub.name)).await?;

@@ -1,24 +1,35 @@
 //! Records whether a recovered hub keeps its data or is restored.
 
 use api::DecideRequest;
-use engine::catalog::Reply;
 use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStep, Resolution};
+use engine::catalog::{Refusal, Reply};
 
 use crate::backup::BackupError;
-use crate::node::Node;
 use crate::node::access::audited;
+use crate::node::{HubError, Node};
 use crate::observe::codes;
 
 /// Records an operator's decision. Repeating it changes nothing.
-pub async fn decide(node: &Node, id: u64, request: DecideRequest, by: &str) -> Result<RecoveryJob, BackupError> {
-    let decision = DataLossDecision { accept_single_copy: request.accept_single_copy, ..decision(request.decision, by) };
+pub async fn decide(
+    node: &Node,
+    id: u64,
+    request: DecideRequest,
+    by: &str,
+) -> Result<RecoveryJob, BackupError> {
+    let decision =
+        DataLossDecision { accept_single_copy: request.accept_single_copy, ..decision(request.decision, by) };
     let resolution = decision.resolution;
     record(node, &find(node, id).await?, decision).await?;
     let job = find(node, id).await?;
     let why = match &job.decision {
         Some(recorded) if recorded.resolution == resolution => return Ok(job),
-        _ if job.is_founding() => format!("has not selected its data yet; follow it with `outlast recovery show {id}`"),
-        _ => format!("takes no decision any more; to go back to the backup, run `outlast hub restore {} --replace`", job.name),
+        _ if job.is_founding() => {
+            format!("has not selected its data yet; follow it with `outlast recovery show {id}`")
+        }
+        _ => format!(
+            "takes no decision any more; to go back to the backup, run `outlast hub restore {} --replace`",
+            job.name
+        ),
     };
     Err(BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
 }
@@ -37,10 +48,16 @@ pub(super) fn decision(choice: api::DataLossDecision, by: &str) -> DataLossDecis
 }
 
 /// The catalog ignores a decision that comes too early or too late.
-pub(super) async fn record(node: &Node, job: &RecoveryJob, decision: DataLossDecision) -> Result<(), BackupError> {
+pub(super) async fn record(
+    node: &Node,
+    job: &RecoveryJob,
+    decision: DataLossDecision,
+) -> Result<(), BackupError> {
     let command = audited(&decision.by.clone(), job.update(RecoveryStep::Decide(decision)).into());
-    if !matches!(node.change_layout(command).await?, Reply::Refused(_)) {
-        node.catalog_moved();
+    match node.change_layout(command).await? {
+        Reply::Refused(Refusal::PlanOutdated) => {}
+        Reply::Refused(why) => return Err(HubError::Barred(why).into()),
+        _ => node.catalog_moved(),
     }
     Ok(())
 }

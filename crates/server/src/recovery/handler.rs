@@ -14,17 +14,28 @@ use crate::backup::BackupError;
 use crate::node::Node;
 use crate::observe::codes;
 
+/// The caller's name in receipts and audit events.
+const CALLER: &str = "data_loss_handler";
+/// The tag that ties an instance to one recovery.
+const PLAN_TAG: &str = "recovery-plan";
+
 /// Returns the handler's decision, or why there is none.
-pub(super) async fn ask(node: &Node, hub: &HubView, job: &RecoveryJob, handler: &DataLossHandler) -> Result<DataLossDecision, String> {
+pub(super) async fn ask(
+    node: &Node,
+    hub: &HubView,
+    job: &RecoveryJob,
+    handler: &DataLossHandler,
+) -> Result<DataLossDecision, String> {
     let (id, name) = (job.freeze_reason(), format!("handler {}/{}", handler.hub, handler.orchestration));
-    let found = find_or_start(node, hub, job, handler).await.map_err(|why| format!("{name} cannot run: {why}"))?;
+    let found =
+        find_or_start(node, hub, job, handler).await.map_err(|why| format!("{name} cannot run: {why}"))?;
     let state = match found {
         // For example, the handler's hub was restored from a cluster that had a recovery with this id.
         Some(it) if it.name != handler.orchestration || it.tags.get(PLAN_TAG) != Some(&job.plan) => {
             "cannot start until an earlier instance with its id is purged"
         }
         Some(it) if it.status == StatusName::Completed => match parse(it.output.as_deref()) {
-            Some(choice) => return Ok(decision(choice, &name)),
+            Some(choice) => return Ok(decision(choice, CALLER)),
             None => "returned neither \"keep\" nor \"restore\"",
         },
         Some(it) if it.status.is_terminal() => "failed or was terminated",
@@ -33,10 +44,12 @@ pub(super) async fn ask(node: &Node, hub: &HubView, job: &RecoveryJob, handler: 
     Err(format!("{name} {state}; see `outlast instance show {id} --hub {}`", handler.hub))
 }
 
-/// The tag that ties an instance to one recovery.
-const PLAN_TAG: &str = "recovery-plan";
-
-async fn find_or_start(node: &Node, hub: &HubView, job: &RecoveryJob, handler: &DataLossHandler) -> Result<Option<InstanceView>, BackupError> {
+async fn find_or_start(
+    node: &Node,
+    hub: &HubView,
+    job: &RecoveryJob,
+    handler: &DataLossHandler,
+) -> Result<Option<InstanceView>, BackupError> {
     let blocked = |why: String| BackupError::Recorded(&codes::RECOVERY_BLOCKED, why);
     let id = InstanceId::parse(&job.freeze_reason()).map_err(|why| blocked(why.to_string()))?;
     let (_, host) = node.current_hub(&handler.hub).await?;

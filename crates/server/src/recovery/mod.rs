@@ -8,18 +8,18 @@
 mod automatic;
 mod decision;
 mod handler;
-mod policy;
-mod relations;
 mod parked;
 mod plan;
+mod policy;
 mod receipt;
+mod relations;
 mod runner;
 mod staging;
 
+pub use decision::decide;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
-pub use receipt::receipt;
-pub use runner::run;
-pub use decision::decide;
 pub use policy::{describe_policy, set_policy};
+pub use receipt::receipt;
 pub use relations::broken_relations;
+pub use runner::run;

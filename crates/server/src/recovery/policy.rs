@@ -26,7 +26,12 @@ pub fn describe_policy(hub: &HubView) -> api::RecoveryPolicy {
 }
 
 /// Applies a change and returns the resulting policy.
-pub async fn set_policy(service: &BackupService, name: &str, change: &RecoveryPolicyChange, by: &str) -> Result<api::RecoveryPolicy, BackupError> {
+pub async fn set_policy(
+    service: &BackupService,
+    name: &str,
+    change: &RecoveryPolicyChange,
+    by: &str,
+) -> Result<api::RecoveryPolicy, BackupError> {
     service.require_edition().await?;
     let node = service.node();
     let (hub, _) = node.current_hub(name).await?;
@@ -42,28 +47,42 @@ pub async fn set_policy(service: &BackupService, name: &str, change: &RecoveryPo
     Ok(describe_policy(&HubView { recovery: Some(Box::new(policy)), ..hub }))
 }
 
-fn changed(mut policy: RecoveryPolicy, hub: &str, change: &RecoveryPolicyChange) -> Result<RecoveryPolicy, String> {
+fn changed(
+    mut policy: RecoveryPolicy,
+    hub: &str,
+    change: &RecoveryPolicyChange,
+) -> Result<RecoveryPolicy, String> {
     if let Some(wait) = &change.quorum_loss_wait {
-        policy.quorum_loss_wait = (!wait.eq_ignore_ascii_case("infinite")).then(|| parse_wait(wait)).transpose()?;
+        policy.quorum_loss_wait =
+            (!wait.eq_ignore_ascii_case("infinite")).then(|| parse_wait(wait)).transpose()?;
         if policy.quorum_loss_wait.is_some() && !change.accept_data_loss {
             return Err("a finite wait lets the cluster discard acknowledged writes; to allow that, pass --accept-data-loss".to_owned());
         }
     }
     if let Some(handler) = &change.handler {
-        policy.handler = (!handler.eq_ignore_ascii_case("none")).then(|| parse_handler(handler, hub)).transpose()?;
+        policy.handler =
+            (!handler.eq_ignore_ascii_case("none")).then(|| parse_handler(handler, hub)).transpose()?;
     }
     Ok(policy)
 }
 
 fn parse_wait(text: &str) -> Result<u32, String> {
-    let wait = parse_span("quorum_loss_wait", text, WAIT_MAX).ok().and_then(|it| u32::try_from(it.as_secs()).ok());
-    wait.filter(|seconds| *seconds > 0).ok_or_else(|| "the quorum loss wait must be `infinite`, or a duration from 1s to 365d such as 30m".to_owned())
+    let wait =
+        parse_span("quorum_loss_wait", text, WAIT_MAX).ok().and_then(|it| u32::try_from(it.as_secs()).ok());
+    wait.filter(|seconds| *seconds > 0).ok_or_else(|| {
+        "the quorum loss wait must be `infinite`, or a duration from 1s to 365d such as 30m".to_owned()
+    })
 }
 
 fn parse_handler(text: &str, own_hub: &str) -> Result<DataLossHandler, String> {
-    match text.split_once('/').filter(|(hub, name)| !hub.is_empty() && (1..=NAME_BYTES_MAX).contains(&name.len())) {
+    match text
+        .split_once('/')
+        .filter(|(hub, name)| !hub.is_empty() && (1..=NAME_BYTES_MAX).contains(&name.len()))
+    {
         None => Err("name the handler as HUB/ORCHESTRATION, or remove it with `none`".to_owned()),
-        Some((hub, _)) if hub == own_hub => Err(format!("{hub:?} is frozen when its handler is needed; run the handler in another task hub")),
+        Some((hub, _)) if hub == own_hub => {
+            Err(format!("{hub:?} is frozen when its handler is needed; run the handler in another task hub"))
+        }
         Some((hub, name)) => Ok(DataLossHandler { hub: hub.to_owned(), orchestration: name.to_owned() }),
     }
 }

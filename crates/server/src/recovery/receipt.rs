@@ -107,7 +107,9 @@ fn next_step(job: &RecoveryJob, is_blocked: bool) -> Option<String> {
     let again = format!("outlast partition recover {name} {}", numbers.join(" "));
     match job.stage() {
         RecoveryStage::AwaitingApproval => Some(format!("review the new plan: {again}")),
-        RecoveryStage::AwaitingDecision if job.decision.is_some() => Some(format!("outlast recovery decide {name} restore")),
+        RecoveryStage::AwaitingDecision if job.decision.is_some() => {
+            Some(format!("outlast recovery decide {name} restore"))
+        }
         RecoveryStage::AwaitingDecision => Some(format!("outlast recovery decide {name} keep|restore")),
         RecoveryStage::Replicating => Some(format!(
             "if `outlast cluster plan` cannot place more replicas, add nodes or run: outlast recovery decide {name} keep --accept-single-copy"

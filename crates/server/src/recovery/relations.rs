@@ -22,7 +22,8 @@ pub async fn broken_relations(node: &Node, name: &str) -> Result<BrokenRelations
     let recovered: BTreeSet<_> = recovered.map(|it| it.partition).collect();
     let mut found = if recovered.is_empty() { BTreeSet::new() } else { scan(&hub).await? };
     // Elsewhere a child without a parent is the result of a purge or restart.
-    let is_recovered = |id: &str| InstanceId::parse(id).is_ok_and(|id| recovered.contains(&id.partition(view.partitions)));
+    let is_recovered =
+        |id: &str| InstanceId::parse(id).is_ok_and(|id| recovered.contains(&id.partition(view.partitions)));
     found.retain(|it| it.kind != Breakage::LostParent || is_recovered(&it.fact.instance));
     for _ in 1..SCANS {
         if !found.is_empty() {
@@ -43,20 +44,36 @@ fn describe(Broken { kind, fact }: &Broken, hub: &str) -> BrokenRelation {
     let command = |verb: &str, id: &str| format!("outlast {verb} --hub {hub} -- {}", shell_word(id));
     let terminate = command("instance terminate", instance);
     let (kind, problem, remedy) = match kind {
-        Breakage::LostChild => ("lost_child", format!("{instance:?} waits for its child {other:?}, whose start or result was lost"), terminate),
+        Breakage::LostChild => (
+            "lost_child",
+            format!("{instance:?} waits for its child {other:?}, whose start or result was lost"),
+            terminate,
+        ),
         Breakage::LostParent => (
             "lost_parent",
             format!("{other:?} runs, but its parent {instance:?} has no record of it and may start it again"),
             command("instance terminate", other),
         ),
-        Breakage::LostLock => ("lost_lock", format!("{instance:?} is in a critical section, but {other:?} is not locked for it"), terminate),
-        Breakage::LostLockRequest => ("lost_lock_request", format!("{instance:?} waits for locks, but the request or grant was lost"), terminate),
+        Breakage::LostLock => (
+            "lost_lock",
+            format!("{instance:?} is in a critical section, but {other:?} is not locked for it"),
+            terminate,
+        ),
+        Breakage::LostLockRequest => (
+            "lost_lock_request",
+            format!("{instance:?} waits for locks, but the request or grant was lost"),
+            terminate,
+        ),
         Breakage::OrphanedLock => (
             "orphaned_lock",
             format!("{other:?} is locked for {instance:?}, which has no record of that lock"),
             command(&format!("entity unlock --holder={}", shell_word(instance)), other),
         ),
-        Breakage::LostCall => ("lost_call", format!("{instance:?} waits for an entity, but the call or reply was lost"), terminate),
+        Breakage::LostCall => (
+            "lost_call",
+            format!("{instance:?} waits for an entity, but the call or reply was lost"),
+            terminate,
+        ),
     };
     let other = Some(other.clone()).filter(|it| !it.is_empty());
     BrokenRelation { kind: kind.to_owned(), instance: instance.clone(), other, problem, remedy }

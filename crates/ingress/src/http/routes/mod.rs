@@ -17,8 +17,8 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, data_loss, entities, feed, leases, queued, recoveries, schedules, session, singletons,
-    specification, upgrade,
+    access, backup, cluster, data_loss, entities, feed, leases, queued, recoveries, schedules, session,
+    singletons, specification, upgrade,
 };
 
 /// The routes of the admin API, one line per handler module.

@@ -45,8 +45,12 @@ impl Decide {
         let (client, source) = (Client::of(global), source.body());
         let selects_backup = source.at.is_some() || source.from.is_some() || source.archive.is_some();
         let decision = match decision {
-            Choice::Keep if selects_backup => return Err(Failed::usage("--at, --from and --archive apply only to restore")),
-            Choice::Restore if accept_single_copy => return Err(Failed::usage("--accept-single-copy applies only to keep")),
+            Choice::Keep if selects_backup => {
+                return Err(Failed::usage("--at, --from and --archive apply only to restore"));
+            }
+            Choice::Restore if accept_single_copy => {
+                return Err(Failed::usage("--accept-single-copy applies only to keep"));
+            }
             Choice::Keep => DataLossDecision::Keep,
             Choice::Restore => DataLossDecision::Restore,
         };
@@ -76,8 +80,11 @@ impl Decide {
                 receipts::show(job.id, global).await
             }
             _ => {
-                let why = format!("recovery {} takes no decision in stage {}", job.id, cell::plain(&job.stage));
-                let next = job.next.unwrap_or_else(|| format!("to go back to the backup: outlast hub restore {name} --replace"));
+                let why =
+                    format!("recovery {} takes no decision in stage {}", job.id, cell::plain(&job.stage));
+                let next = job.next.unwrap_or_else(|| {
+                    format!("to go back to the backup: outlast hub restore {name} --replace")
+                });
                 Err(Failed::new(Exit::RefusedForSafety, &codes::RECOVERY_REFUSED, why).next(next))
             }
         }
@@ -91,7 +98,11 @@ async fn pending(client: &Client, hub: &str, global: &Global) -> Result<api::Rec
     match jobs.iter().find(|job| job.stage == RecoveryStage::AwaitingDecision).or(jobs.last()) {
         Some(job) if job.stage == RecoveryStage::Replicating => Ok(job.clone()),
         Some(job) => Ok(receipts::wait(client, job.id, global).await?.value),
-        None => Err(Failed::new(Exit::NotFound, &codes::RECOVERY_NOT_FOUND, format!("task hub {hub:?} has no recovery"))
-            .next("outlast recovery status")),
+        None => Err(Failed::new(
+            Exit::NotFound,
+            &codes::RECOVERY_NOT_FOUND,
+            format!("task hub {hub:?} has no recovery"),
+        )
+        .next("outlast recovery status")),
     }
 }

@@ -30,7 +30,9 @@ pub(crate) struct Policy {
 
 const COLUMNS: &[Column<api::RecoveryPolicy>] = &[
     column("HUB", |it, _| cell::plain(&it.hub)),
-    column("QUORUM LOSS WAIT", |it, _| it.quorum_loss_wait_seconds.map_or_else(|| "infinite".to_owned(), |seconds| format!("{seconds}s"))),
+    column("QUORUM LOSS WAIT", |it, _| {
+        it.quorum_loss_wait_seconds.map_or_else(|| "infinite".to_owned(), |seconds| format!("{seconds}s"))
+    }),
     column("DATA-LOSS HANDLER", |it, _| cell::plain(&it.handler)),
 ];
 
@@ -40,7 +42,10 @@ impl Policy {
         let request = if quorum_loss_wait.is_none() && handler.is_none() {
             api::show_recovery_policy(&name)
         } else {
-            api::set_recovery_policy(&name, &api::RecoveryPolicyChange { quorum_loss_wait, accept_data_loss, handler, dry_run })
+            api::set_recovery_policy(
+                &name,
+                &api::RecoveryPolicyChange { quorum_loss_wait, accept_data_loss, handler, dry_run },
+            )
         };
         output::show(&Client::of(global).dry_if(dry_run).send(request).await?, COLUMNS, global)?;
         hint_dry_run(dry_run, global);

@@ -58,7 +58,10 @@ pub(super) async fn print(receipt: &Document<api::Recovery>, global: &Global) ->
 }
 
 /// Scans the hub if the recovered partitions run and may have lost data. A failed scan does not hide the receipt.
-async fn broken_relations(receipt: &api::Recovery, global: &Global) -> Option<Document<api::BrokenRelations>> {
+async fn broken_relations(
+    receipt: &api::Recovery,
+    global: &Global,
+) -> Option<Document<api::BrokenRelations>> {
     use RecoveryStage::{AwaitingDecision, Done, Replicating, Thawing};
     let is_running = matches!(receipt.stage, AwaitingDecision | Replicating | Thawing | Done);
     if !is_running || receipt.data_loss == api::DataLossRisk::Impossible {
@@ -67,14 +70,23 @@ async fn broken_relations(receipt: &api::Recovery, global: &Global) -> Option<Do
     global.hint("checking parent, child and lock relations");
     let scan = Client::of(global).send(api::list_broken_relations(&receipt.hub)).await;
     let explain = |failed: &Failed| {
-        global.hint(&format!("the check failed: {}; repeat it with `outlast recovery show {}`", failed.happened(), receipt.id));
+        global.hint(&format!(
+            "the check failed: {}; repeat it with `outlast recovery show {}`",
+            failed.happened(),
+            receipt.id
+        ));
     };
     scan.inspect_err(explain).ok()
 }
 
 fn relations_text(broken: &api::BrokenRelations) -> String {
     let mut lines = vec![format!("\nBroken relations: {}", broken.count)];
-    lines.extend(broken.relations.iter().map(|it| format!("  {}\n    {}", cell::plain(&it.problem), cell::plain(&it.remedy))));
+    lines.extend(
+        broken
+            .relations
+            .iter()
+            .map(|it| format!("  {}\n    {}", cell::plain(&it.problem), cell::plain(&it.remedy))),
+    );
     lines.join("\n") + "\n"
 }
 

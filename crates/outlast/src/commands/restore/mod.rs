@@ -53,7 +53,11 @@ impl RestoreHubs {
             .map(|hub| api::RestoreTarget { hub, new_name: new_names.next(), replace })
             .collect();
         review
-            .run(api::plan_restore(&api::RestoreRequest { hubs, source: source.body(), no_preview }), None, global)
+            .run(
+                api::plan_restore(&api::RestoreRequest { hubs, source: source.body(), no_preview }),
+                None,
+                global,
+            )
             .await
     }
 }
@@ -91,7 +95,11 @@ impl RestoreCluster {
                     cluster,
                     skip,
                     with_credentials,
-                }), None, global).await
+                }),
+                None,
+                global,
+            )
+            .await
     }
 }
 
@@ -106,7 +114,12 @@ pub(super) struct Review {
 
 impl Review {
     /// `decision` is recorded between the confirmation and the start.
-    pub(super) async fn run(self, planning: api::Request<api::BackupTask>, decision: Option<api::Request<api::Recovery>>, global: &Global) -> Result<Exit, Failed> {
+    pub(super) async fn run(
+        self,
+        planning: api::Request<api::BackupTask>,
+        decision: Option<api::Request<api::Recovery>>,
+        global: &Global,
+    ) -> Result<Exit, Failed> {
         let client = Client::of(global);
         let task = client.dry_if(true).send(planning).await?.value.id;
         let result = progress::follow_task(&client, &task, "planning", global).await?;

@@ -1,5 +1,6 @@
 //! Quorum loss: diagnosis and recovery.
 
+mod data_loss;
 mod diagnosis;
 mod offline;
 mod online;

@@ -18,18 +18,18 @@ const SETTINGS: Settings = &[
     ("OUTLAST_BACKUP__INTERVAL", "500ms"),
 ];
 
-fn words(command: &str) -> Vec<&str> {
+pub(super) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 /// Runs a command, again while the cluster is unavailable.
-fn run(server: &Server, command: &str) -> Value {
+pub(super) fn run(server: &Server, command: &str) -> Value {
     server.ask_until(&words(command), |answer| !answer.is_null())
 }
 
 /// Repeats a command until its output has `text`, since nodes notice a failure at different times.
 #[track_caller]
-fn says(server: &Server, command: &str, text: &str) {
+pub(super) fn says(server: &Server, command: &str, text: &str) {
     until(|| {
         let mut program = server.outlast(&words(command));
         let (_, output) = (program.ended(), program.so_far());
@@ -37,7 +37,7 @@ fn says(server: &Server, command: &str, text: &str) {
     });
 }
 
-fn items(list: &Value) -> &[Value] {
+pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -46,7 +46,7 @@ fn time(value: &Value) -> Timestamp {
 }
 
 /// The creation time of each instance.
-fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
+pub(super) fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
     let listed = run(server, &format!("--hub {hub} instance list --limit 1000"));
     items(&listed["instances"])
         .iter()
@@ -55,7 +55,7 @@ fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
 }
 
 /// The nodes of each partition, once no replica moves or lags.
-fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
+pub(super) fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
     cluster.ask_until(0, &words("node list"), |it| {
         items(&it["nodes"]).iter().all(|it| it["silent_since"].is_null())
     });

@@ -136,7 +136,10 @@ fn of_partitions(survey: &Survey<'_>, lost: &[&PlacementView]) -> Vec<NextStep> 
 fn of_recovery(job: &RecoveryJob) -> NextStep {
     let RecoveryJob { id, name: hub, blocked, .. } = job;
     let (state, command) = if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_some() {
-        ("is frozen until the hub is restored, as was decided".to_owned(), format!("outlast recovery decide {hub} restore"))
+        (
+            "is frozen until the hub is restored, as was decided".to_owned(),
+            format!("outlast recovery decide {hub} restore"),
+        )
     } else if job.stage() == RecoveryStage::AwaitingDecision {
         let other = if job.backup.is_enabled() {
             ", or decide `restore` to replace the hub from its backup"
