@@ -104,7 +104,7 @@ fn unavailable_nodes(layout: &Layout) -> BTreeSet<NodeId> {
 
 /// Computes fault tolerance. A loss is tolerated only if every voter set keeps a quorum of placed replicas.
 pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
-    let (mut down, lacks) = (unavailable_nodes(layout), quorum_losses(layout));
+    let (mut down, mut lacks) = (unavailable_nodes(layout), quorum_losses(layout));
     // A replica on a full disk acknowledges nothing.
     down.extend(&layout.absent.full);
     let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| voter_sets(layout, it)).collect();
@@ -116,6 +116,9 @@ pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
             group.losses = 0;
         }
     }
+    // Without the catalog's quorum every node stops serving, so no failure counts as tolerated.
+    let lost = seen.groups.iter().find(|group| group.hub == CATALOG && group.losses == 0);
+    lacks.extend(lost.map(|group| ((group.hub, group.partition), QuorumLoss::Certain)));
     for (level, judged) in seen.levels.iter_mut().zip(of_sets.levels) {
         // An indispensable voter on an unknown node could be in any domain.
         for (loss, fatal) in level.domains.iter_mut().zip(judged.domains) {

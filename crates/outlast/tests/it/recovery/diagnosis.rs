@@ -180,6 +180,7 @@ fn quorum_loss_is_declared(survivor: &Server) {
     for read in ["node show n2", "partition show default 0", "cluster plan"] {
         assert!(survivor.ask(&words(read))["heard_at"].is_string(), "{read}");
     }
+    assert_eq!(survivor.ask(&words("cluster plan"))["levels"][0]["survived"], 0);
     // Only a request that failed fast names the quorum loss.
     let commands = ["node remove n2 --force --yes", "hub delete default --yes", "instance show order-1"];
     for program in commands.map(|command| survivor.outlast(&words(command))) {

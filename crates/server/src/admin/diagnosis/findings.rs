@@ -96,6 +96,9 @@ pub fn declare_quorum_loss(node: &Node, status: &mut NodeStatus) {
         ]);
         moot.push(codes::REPLICA_IN_DOUBT.id);
         status.notices.clear();
+        for impact in status.degraded.iter_mut().filter(|it| it.because == codes::PARTITION_LEADERLESS.id) {
+            impact.goes_on.push_str(", until node leases expire");
+        }
     }
     for Warning { code, detail, next } in
         status.warnings.iter_mut().filter(|it| moot.contains(&it.code.as_str()))
