@@ -103,6 +103,7 @@ impl Node {
             Arc::new(self.layout().await.map_err(|why| why.to_string())?)
         };
         let changing = self.changing_hubs.lock().await;
+        let closing = self.hearing.ended.closing.lock().await;
         let (replica, address) = self.restartable(group)?;
         let spec = replica_to_open(&layout, group, self.gateway().me(), &[replica.key.replica]);
         let hub = layout.hubs.iter().find(|hub| hub.id == group.0);
@@ -120,7 +121,7 @@ impl Node {
         let tables = address.inspect(|partition| partition.tables()).await;
         self.close_replica(group, Broken::Restarting).await;
         self.metrics.partitions.halted.dec_by(replica.has_halted().into());
-        drop(changing);
+        drop((closing, changing));
         close(tables.map_err(|_| "it was closed meanwhile; restart the whole node")?).await;
         // The layout may predate a membership change.
         self.reopen(replica.key, &ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec }, hub)

@@ -31,7 +31,7 @@ const CLOSE_POLL: Duration = Duration::from_millis(10);
 pub(crate) struct EndedReplicas {
     replicas: Mutex<BTreeMap<Group, Ended>>,
     /// Held until a replica has left its runner. The node lease waits for it, so it covers no disk I/O.
-    closing: tokio::sync::Mutex<()>,
+    pub(super) closing: tokio::sync::Mutex<()>,
     /// Held while seal files are written or tables are moved.
     files: tokio::sync::Mutex<()>,
 }
