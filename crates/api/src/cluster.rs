@@ -234,6 +234,9 @@ pub struct HubTolerance {
     /// Fewest further node failures that stop a partition. Capped at 1 while the voters are changing or
     /// unknown.
     pub losses: usize,
+    /// Whether the voters are changing or unknown, so that the hub may tolerate less than reported.
+    #[serde(default)]
+    pub uncertain: bool,
 }
 
 /// An upcoming placement change.

@@ -49,6 +49,8 @@ impl Exposure<'_> {
             (Tone::Bad, format!("Stops {}", impact.stopped_hubs.join(", ")))
         } else if !stopped.is_empty() {
             (Tone::Bad, format!("Already without quorum: {}", stopped.join(", ")))
+        } else if self.is_uncertain() {
+            (Tone::Unknown, "Unknown".to_owned())
         } else if !ownerless.is_empty() {
             (Tone::Warning, format!("Pauses {} until failover", ownerless.join(", ")))
         } else {
@@ -58,10 +60,19 @@ impl Exposure<'_> {
             self.destruction(&impact.destroyed_hubs)
         } else if tone == Tone::Bad {
             "The latest writes may be lost".to_owned()
+        } else if tone == Tone::Unknown {
+            "The effect on data is unknown".to_owned()
         } else {
             "Nothing is lost".to_owned()
         };
         Effect { tone, service: clip(&service, 120), data }
+    }
+
+    /// Whether a fact is missing that could make a loss worse than the plan says.
+    fn is_uncertain(&self) -> bool {
+        let lacks_owners = self.hubs.iter().any(|hub| hub.owner.is_none())
+            || (self.hubs.is_empty() && self.plan.hubs.iter().any(|it| it.hub.is_some()));
+        lacks_owners || self.nodes.is_empty() || self.plan.hubs.iter().any(|hub| hub.uncertain)
     }
 
     fn loses_owner(&self, hub: &Hub, impact: &DomainImpact) -> bool {
@@ -118,7 +129,7 @@ impl Exposure<'_> {
         };
         html! {
             (view::table(&["Level", "Any one of", "Service", "Data, if it never returns"], &rows))
-            @for warning in self.plan.warnings.iter().take(5) { p.muted { (view::prose(warning)) } }
+            @for warning in self.plan.warnings.iter().take(5) { p.muted { (view::prose(&view::format::sentence(warning))) } }
         }
     }
 

@@ -65,14 +65,13 @@ async fn simulate_loss(ctx: &Context<'_>) -> Result<(Vec<u64>, Markup)> {
     if level.is_empty() {
         return Ok(Default::default());
     }
-    let (plan, nodes, status, backup) = tokio::join!(
+    let (plan, nodes, hubs, backup) = tokio::join!(
         ctx.api.call(api::show_cluster_plan()),
         ctx.api.call(api::list_nodes()),
-        ctx.api.call(api::status()),
+        super::overview::active_hubs(ctx),
         async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } }
     );
-    let (plan, nodes, mut hubs) = (plan?, nodes?.nodes, status?.hubs);
-    hubs.retain(|hub| hub.state == api::HubState::Active);
+    let (plan, nodes, hubs) = (plan?, nodes?.nodes, hubs.unwrap_or_default());
     let mut domains = plan.levels.iter().filter(|it| it.level == level).flat_map(|it| &it.domains);
     let Some(loss) = domains.find(|it| it.domain == domain) else {
         return Ok((Vec::new(), view::notice(Tone::Unknown, "The cluster has no such fault domain", "")));
@@ -82,7 +81,6 @@ async fn simulate_loss(ctx: &Context<'_>) -> Result<(Vec<u64>, Markup)> {
         div.notice.(effect.tone) {
             strong { "If " (level) " " (domain) " failed now: " (effect.service) }
             p {
-                (plural(loss.nodes as u64, "node")) " with " (plural(loss.replicas as u64, "replica")) ". "
                 (effect.data) " if it never returns. "
                 @if !loss.fits_elsewhere { "The other nodes cannot replace all of its replicas. " }
                 a href=(ctx.url_with("map", &[("level", ""), ("domain", "")])) { "Clear" }

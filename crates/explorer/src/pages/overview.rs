@@ -26,7 +26,8 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     if ctx.session.credential.as_ref().is_some_and(|it| !it.hubs.is_empty()) {
         return scoped(ctx, &names, &rates.await).await;
     }
-    let (status, health, nodes, plan, backup, rates) = tokio::join!(
+    let (hubs, status, health, nodes, plan, backup, rates) = tokio::join!(
+        active_hubs(ctx),
         ctx.api.call(api::status()),
         ctx.api.call(api::show_health(&api::HealthQuery::default())),
         ctx.api.call(api::list_nodes()),
@@ -34,24 +35,23 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } },
         rates
     );
-    let mut hubs = status.as_ref().map(|it| it.hubs.clone()).unwrap_or_default();
-    hubs.retain(|hub| hub.state == HubState::Active);
     let total = |statuses: &[Status]| {
-        view::count(status.as_ref().ok().and_then(|_| hubs.iter().map(|hub| instances(hub, statuses)).sum()))
+        view::count(hubs.as_ref().and_then(|hubs| hubs.iter().map(|hub| instances(hub, statuses)).sum()))
     };
+    let hubs = hubs.as_deref().or(status.as_ref().ok().map(|it| it.hubs.as_slice())).unwrap_or_default();
     let nodes = nodes.ok().map(|it| it.nodes);
     let body = html! {
         div.stats {
             (view::stat("Nodes", &nodes.as_deref().map_or_else(view::unknown, reachable), "reachable"))
             (view::stat("Running", &total(&[Status::Running]), "instances"))
-            (view::stat("Completed", &total(&[Status::Completed]), "instances retained"))
-            (view::stat("Failed", &total(&[Status::Failed]), "instances retained"))
+            (view::stat("Completed", &total(&[Status::Completed]), "retained"))
+            (view::stat("Failed", &total(&[Status::Failed]), "retained"))
         }
         (view::card("Health", &health_panel(ctx, &status, &health)))
-        (view::card("Task hubs", &hub_table(ctx, &names, &hubs, &rates, backup.as_ref())))
+        (view::card("Task hubs", &hub_table(ctx, &names, hubs, &rates, backup.as_ref())))
         (view::card("If it failed now", &match &plan {
             Ok(plan) => exposure::Exposure {
-                plan, hubs: &hubs, nodes: nodes.as_deref().unwrap_or_default(), backup: backup.as_ref(),
+                plan, hubs, nodes: nodes.as_deref().unwrap_or_default(), backup: backup.as_ref(),
             }.summary(ctx),
             Err(problem) => view::problem(problem),
         }))
@@ -80,6 +80,12 @@ async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCo
         p.muted { "Cluster health needs a credential for all task hubs." }
     };
     Page::live("Overview", body)
+}
+
+/// Waits longer for counts than the node status does, but needs the catalog.
+pub(super) async fn active_hubs(ctx: &Context<'_>) -> Option<Vec<Hub>> {
+    let list = if ctx.session.serving { ctx.api.call(api::list_hubs()).await.ok() } else { None };
+    Some(list?.hubs.into_iter().filter(|hub| hub.state == HubState::Active).collect())
 }
 
 async fn finished_last_minute(ctx: &Context<'_>, hub: &str) -> Option<InstanceCount> {

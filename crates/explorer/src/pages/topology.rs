@@ -65,6 +65,10 @@ impl Topology {
         if node.unresponsive_since.is_some() {
             return view::badge(Tone::Bad, "Unreachable");
         }
+        // Without the catalog, the node's health reports cannot be read.
+        if self.health.as_ref().is_some_and(|it| it.cached_at.is_some()) {
+            return view::badge(Tone::Neutral, "Reachable");
+        }
         html! {
             (self.health_of(&node_subject(node)))
             @if node.state == ClusterNodeState::Draining { (view::badge(Tone::Warning, "Draining")) }

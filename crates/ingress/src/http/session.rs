@@ -34,7 +34,14 @@ async fn show(State(app): State<App>) -> Result<JsonBody<Session>, Problem> {
     };
     let (node, serving) = (app.node()?, app.backend.serves());
     let cached = Arc::clone(&node.known().borrow());
-    let current = if serving { soon(node.hubs()).await } else { None };
+    // A single node can always read its catalog.
+    let current = if !node.is_one_of_several() {
+        node.hubs().await.ok()
+    } else if serving {
+        soon(node.hubs()).await
+    } else {
+        None
+    };
     let active = current.as_ref().unwrap_or(&cached.hubs).iter().filter(|hub| hub.deleted.is_none());
     let mut hubs: Vec<String> = active.map(|hub| hub.name.clone()).collect();
     hubs.retain(|hub| app.allow(Action::Read, Resource::Hub(hub)).is_ok());

@@ -119,7 +119,13 @@ fn hub_tolerances(layout: &Layout, seen: &FaultTolerance, unsure: &BTreeSet<HubI
         .map(|(id, (replicas, losses))| {
             let hub = layout.hubs.iter().find(|hub| hub.id == id);
             let (name, losses) = (hub.map(|hub| hub.name.clone()), losses.min(seeds));
-            HubTolerance { hub: name, survive: hub.map(|hub| survive(hub.survive)), replicas, losses }
+            HubTolerance {
+                hub: name,
+                survive: hub.map(|hub| survive(hub.survive)),
+                replicas,
+                losses,
+                uncertain: unsure.contains(&id),
+            }
         })
         .collect();
     hub_tolerances.sort_by(|a, b| (a.losses, &a.hub).cmp(&(b.losses, &b.hub)));

@@ -345,10 +345,14 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
     assert_eq!(levels, [("node", 2, 0), ("zone", 0, 0), ("region", 0, 0)]);
     assert_eq!(plan["levels"][0]["fatal_pairs"], json!([["n2", "n3"]]));
     assert_eq!(
+        plan["levels"][0]["domains"][0]["impact"],
+        json!({ "nodes": [1], "stops_cluster": true, "stopped_hubs": ["orders"], "destroyed_hubs": ["orders"] })
+    );
+    assert_eq!(
         plan["hubs"],
         json!([
-            { "replicas": 1, "losses": 1 },
-            { "hub": "orders", "survive": "zone", "replicas": 1, "losses": 1 }
+            { "replicas": 1, "losses": 1, "uncertain": true },
+            { "hub": "orders", "survive": "zone", "replicas": 1, "losses": 1, "uncertain": true }
         ])
     );
     let moves: Vec<&Value> = plan["moves"].as_array().expect("moves").iter().map(|it| &it["why"]).collect();
