@@ -12,12 +12,11 @@ use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::params::url;
-use crate::view::format::{number, plural, rfc3339};
+use crate::view::format::{number, rfc3339};
 use crate::view::{self, Page, Tone};
 
 const HUBS_PER_PAGE: usize = 25;
-const WARNINGS_UNFOLDED: usize = 3;
-const WARNINGS_MAX: usize = 30;
+const WARNINGS_PER_GROUP: usize = 5;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     let after = ctx.session.hubs.iter().filter(|hub| hub.as_str() > ctx.params.get("cursor"));
@@ -119,17 +118,29 @@ fn health_panel(ctx: &Context<'_>, status: &Result<NodeStatus>, health: &Result<
             Ok(health) => { (topology::findings(ctx, health, "")) }
             Err(problem) => { (view::problem(problem)) }
         }
-        @for warning in warnings.iter().take(WARNINGS_UNFOLDED) { (view::warning(Tone::Warning, warning)) }
-        @if warnings.len() > WARNINGS_UNFOLDED {
-            details {
-                summary { (plural((warnings.len() - WARNINGS_UNFOLDED) as u64, "more warning")) }
-                @for it in warnings.iter().take(WARNINGS_MAX).skip(WARNINGS_UNFOLDED) { (view::warning(Tone::Warning, it)) }
-                (view::command("outlast status"))
-            }
-        }
+        (warnings_by_advice(warnings))
         @match status {
             Ok(status) => { @for notice in &status.notices { (view::warning(Tone::Neutral, notice)) } }
             Err(problem) => { (view::problem(problem)) }
+        }
+    }
+}
+
+/// One failure causes many warnings with the same next step.
+fn warnings_by_advice(warnings: &[api::Warning]) -> Markup {
+    let mut sorted = Vec::from_iter(warnings);
+    sorted.sort_by_key(|warning| warnings.iter().position(|it| it.next == warning.next));
+    html! {
+        @for group in sorted.chunk_by(|a, b| a.next == b.next) {
+            div.notice.warning {
+                @for it in group.iter().take(WARNINGS_PER_GROUP) {
+                    strong { (view::prose(&it.detail)) " " (view::code(&it.code)) } br;
+                }
+                @if group.len() > WARNINGS_PER_GROUP {
+                    p { (group.len() - WARNINGS_PER_GROUP) " more: " code { "outlast status" } }
+                }
+                p { (view::prose(&group[0].next)) }
+            }
         }
     }
 }

@@ -10,7 +10,8 @@ use crate::params::url;
 use crate::view::format::{clip, exact, number};
 use crate::view::{self, Tone};
 
-const FINDINGS_MAX: usize = 8;
+const FINDINGS_MAX: usize = 12;
+const SUBJECTS_MAX: usize = 6;
 
 pub(super) struct Topology {
     /// Without removed nodes.
@@ -107,19 +108,33 @@ pub(super) fn findings(ctx: &Context<'_>, health: &ClusterHealth, subject: &str)
     let subjects = health.subjects.iter().filter(|it| subject.is_empty() || it.subject == subject);
     let all = subjects.flat_map(|it| it.findings.iter().map(|finding| (&it.subject, finding)));
     let mut all: Vec<_> = all.filter(|(_, finding)| finding.health != HealthState::Ok).collect();
-    all.sort_by_key(|(_, finding)| finding.health != HealthState::Error);
+    let key = |it: &api::HealthFinding| {
+        (it.health != HealthState::Error, it.source.clone(), it.description.clone())
+    };
+    all.sort_by_cached_key(|it| key(it.1));
+    let all: Vec<_> = all.chunk_by(|a, b| key(a.1) == key(b.1)).collect();
     let rows = html! {
-        @for (subject, finding) in all.iter().take(FINDINGS_MAX) {
+        @for group in all.iter().take(FINDINGS_MAX) {
+            @let finding = group[0].1;
             tr {
                 td { (view::health(Some(finding.health))) }
-                td.nowrap { a href=(subject_url(ctx, subject)) { (subject) } }
-                td { (view::prose(&finding.description)) }
-                td.muted { (clip(&finding.source, 40)) ": " (clip(&finding.property, 40)) }
+                td {
+                    (view::prose(&finding.description))
+                    @if finding.source != "outlast" {
+                        p.muted { (clip(&finding.source, 40)) ": " (clip(&finding.property, 40)) }
+                    }
+                }
+                td {
+                    @for (subject, _) in group.iter().take(SUBJECTS_MAX) {
+                        a.tag href=(subject_url(ctx, subject)) { (subject) }
+                    }
+                    @if group.len() > SUBJECTS_MAX { "+" (group.len() - SUBJECTS_MAX) }
+                }
             }
         }
     };
     html! {
-        @if !all.is_empty() { (view::table(&["Health", "Subject", "Finding", "Source"], &rows)) }
+        @if !all.is_empty() { (view::table(&["Severity", "Finding", "Affects"], &rows)) }
         @if all.len() > FINDINGS_MAX {
             p.muted { (all.len() - FINDINGS_MAX) " more: " code { "outlast health show" } }
         }
