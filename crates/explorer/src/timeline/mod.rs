@@ -147,6 +147,7 @@ impl Chart<'_> {
         match (outcome, kind) {
             (Outcome::Failed(_), _) => (Tone::Bad, "Failed"),
             (Outcome::Open, _) if !self.is_complete => (Tone::Unknown, "Unknown"),
+            (Outcome::Open, Kind::Timer) if self.instance.status.is_final() => (Tone::Neutral, "Not fired"),
             (Outcome::Open, _) if self.instance.status.is_final() => (Tone::Unknown, "Left open"),
             (Outcome::Open, _) => (Tone::Active, "Waiting"),
             (Outcome::Done, Kind::Timer) => (Tone::Neutral, "Fired"),

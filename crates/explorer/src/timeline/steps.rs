@@ -90,6 +90,8 @@ impl From<&HistoryEvent> for CallId {
 #[derive(Default)]
 pub(super) struct Steps {
     pub(super) rows: Vec<Step>,
+    /// The orchestrator's current time, from which it computes due times.
+    turn_start: Option<i64>,
     open: BTreeMap<CallId, usize>,
     /// Rows that a retry can continue, by signature.
     failed: BTreeMap<u64, Vec<usize>>,
@@ -100,6 +102,7 @@ impl Steps {
         let Some(at) = parse_time(&event.at) else { return };
         let name = event.name.as_deref().unwrap_or_default();
         match event.kind.as_str() {
+            "OrchestratorStarted" => self.turn_start = Some(at),
             "TaskScheduled" => self.begin(event, at, Kind::Activity, name),
             "SubOrchestrationInstanceCreated" => self.begin(event, at, Kind::Child, name),
             "EntityOperationCalled" => self.begin(event, at, Kind::Entity, name),
@@ -108,9 +111,8 @@ impl Steps {
             }
             "TimerCreated" => {
                 let due = event.fire_at.as_deref().and_then(parse_time).unwrap_or(at);
-                // The timer is recorded slightly after the orchestrator computed its due time.
-                let slack = if due - at > 59_000 { 999 } else { 0 };
-                self.begin(event, at, Kind::Timer, &format!("due after {}", between(at, due + slack)));
+                let start = self.turn_start.unwrap_or(at);
+                self.begin(event, start, Kind::Timer, &between(start, due));
             }
             "EventRaised" | "EventUnread" => self.begin(event, at, Kind::Event, name),
             "EventSent" | "EntityOperationSignaled" => self.begin(event, at, Kind::Message, name),
