@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::routes::Reply;
 use crate::shell::CommandLine;
 use crate::view::format::{millis, relative, sentence};
-use crate::view::{self, Page, Tone, fact};
+use crate::view::{self, Page, Refresh, Tone, fact};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -27,9 +27,13 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     if ctx.params.has("after") {
         return progress(ctx, ctx.params.number("after")?).await;
     }
-    let mut result = Markup::default();
+    let (mut result, mut refresh) = (Markup::default(), Refresh::Never);
     if ctx.params.has("to") || ctx.params.has("app") {
         let plan = ctx.api.call(request(ctx, MoveMode::DryRun)).await;
+        // Blockers such as lag often clear on their own.
+        if !plan.as_ref().is_ok_and(|plan| plan.allowed) {
+            refresh = Refresh::Live;
+        }
         result = plan.map_or_else(|problem| view::problem(&problem), |plan| preflight(ctx, &plan));
     }
     let body = html! {
@@ -43,7 +47,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
         (result)
     };
-    Ok(Page::fixed(&format!("Hand over {}", ctx.hub), body))
+    Ok(Page { refresh, ..Page::fixed(&format!("Hand over {}", ctx.hub), body) })
 }
 
 fn preflight(ctx: &Context<'_>, plan: &LeaseMoved) -> Markup {

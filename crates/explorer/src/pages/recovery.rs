@@ -1,12 +1,12 @@
 //! Quorum loss: the next commands and the evidence behind them. It needs no quorum.
 
-use api::{DataLossRisk, OpenRecovery, PartitionDiagnosis, RecoveryState};
+use api::{DataLossRisk, PartitionDiagnosis, Recovery, RecoveryStage, RecoveryState};
 use maud::{Markup, html};
 
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{clip, exact, label, number, sentence};
-use crate::view::{self, Page, Tone};
+use crate::view::{self, Page, Tone, fact};
 
 const PARTITIONS_MAX: usize = 64;
 
@@ -23,6 +23,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             (Tone::Warning, "A recovered partition awaits a decision about data loss.")
         }
         RecoveryState::Unknown => (Tone::Unknown, "This node does not know the state of the cluster."),
+    };
+    // Receipts are in the catalog. If the status could not read it, do not wait for it again.
+    let receipts = match status.recoveries {
+        Some(_) => ctx.api.call(api::list_recoveries()).await.ok(),
+        None => None,
     };
     let down = status.nodes_down.join(", ");
     let body = html! {
@@ -47,31 +52,81 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         @if status.partitions.len() > PARTITIONS_MAX {
             p { (status.partitions.len() - PARTITIONS_MAX) " more partitions have no leader." }
         }
-        (view::card("Recoveries in progress", &open_recoveries(status.recoveries.as_deref())))
+        @if let Some(list) = &receipts {
+            @for recovery in list.recoveries.iter().rev() { (receipt(recovery)) }
+            @if list.recoveries.is_empty() && status.partitions.is_empty() {
+                section.card {
+                    (view::empty("No recoveries", "After a quorum loss, this page shows the evidence and the next command."))
+                }
+            }
+        } @else {
+            (view::notice(Tone::Unknown, "Earlier recoveries are unknown", "The catalog is unavailable."))
+        }
         (view::command("outlast recovery status"))
     };
     Ok(Page::live("Recovery", body))
 }
 
-fn open_recoveries(recoveries: Option<&[OpenRecovery]>) -> Markup {
-    let Some(recoveries) = recoveries else {
-        return view::notice(Tone::Unknown, "Unknown, because the catalog is unavailable", "");
-    };
-    if recoveries.is_empty() {
-        return view::empty(
-            "None",
-            "After a quorum loss, this page shows each replica's log and the next command.",
-        );
+fn data_loss(risk: DataLossRisk) -> Markup {
+    match risk {
+        DataLossRisk::Impossible => view::badge(Tone::Good, "No data loss"),
+        DataLossRisk::Possible => view::badge(Tone::Warning, "Data loss possible"),
+        DataLossRisk::Certain => view::badge(Tone::Bad, "Data loss certain"),
+        DataLossRisk::Unknown => view::badge(Tone::Unknown, "Data loss unknown"),
     }
+}
+
+fn stage(stage: RecoveryStage) -> Markup {
+    match stage {
+        RecoveryStage::Sealing => view::badge(Tone::Active, "Sealing"),
+        RecoveryStage::AwaitingApproval => view::badge(Tone::Warning, "Needs a new plan"),
+        RecoveryStage::Fencing => view::badge(Tone::Active, "Fencing"),
+        RecoveryStage::Staging => view::badge(Tone::Active, "Staging"),
+        RecoveryStage::AwaitingDecision => view::badge(Tone::Warning, "Needs a decision"),
+        RecoveryStage::Replicating => view::badge(Tone::Active, "Replicating"),
+        RecoveryStage::Thawing => view::badge(Tone::Active, "Thawing"),
+        RecoveryStage::Done => view::badge(Tone::Good, "Done"),
+        RecoveryStage::Superseded => view::badge(Tone::Neutral, "Superseded"),
+        RecoveryStage::Unknown => view::unknown(),
+    }
+}
+
+fn receipt(recovery: &Recovery) -> Markup {
     let rows = html! {
-        @for it in recoveries {
+        @for it in &recovery.partitions {
             tr {
-                td { (it.id) } td { (it.hub) } td { (format!("{:?}", it.partitions)) }
-                td { (view::badge(if it.decision_pending { Tone::Warning } else { Tone::Active }, &label(&it.stage))) }
+                td { (it.partition) }
+                td { @if it.from_backup { "Backup" } @else { (it.node) } }
+                td { (number(it.last_index)) }
+                td { (data_loss(it.data_loss)) }
+                td {
+                    (sentence(&it.reason))
+                    @if let (Some(from), Some(until)) = (&it.lost_from, &it.lost_until) {
+                        p { "Check writes from " (from) " to " (until) "." }
+                    }
+                    @for range in &it.messages {
+                        p.muted { "Messages " (range.from) " → " (range.to) ": " (view::prose(&range.remedy)) }
+                    }
+                }
             }
         }
     };
-    view::table(&["Recovery", "Hub", "Partitions", "Stage"], &rows)
+    html! {
+        section.card {
+            div.toolbar { h2 { "Recovery " (recovery.id) " of " (recovery.hub) } (stage(recovery.stage)) }
+            @if let Some(why) = &recovery.blocked { (view::notice(Tone::Warning, "Blocked", why)) }
+            dl.facts {
+                (fact("Started", &exact(&recovery.started_at)))
+                (fact("By", &recovery.by))
+                (fact("Lost nodes", &recovery.lost_nodes.join(", ")))
+                (fact("Lineage", &recovery.lineage))
+                @if let Some(decision) = &recovery.decision { (fact("Decision", &label(decision))) }
+                @if let Some(by) = &recovery.decided_by { (fact("Decided by", by)) }
+            }
+            (view::table(&["Partition", "Source", "Last entry kept", "Verdict", "Evidence"], &rows))
+            @if let Some(next) = &recovery.next { p { (view::prose(next)) } }
+        }
+    }
 }
 
 pub(super) fn evidence(partition: &PartitionDiagnosis) -> Markup {
@@ -102,15 +157,9 @@ pub(super) fn evidence(partition: &PartitionDiagnosis) -> Markup {
             }
         }
     };
-    let risk = partition.data_loss.map(|risk| match risk {
-        DataLossRisk::Impossible => view::badge(Tone::Good, "Recovery loses no data"),
-        DataLossRisk::Possible => view::badge(Tone::Warning, "Recovery may lose data"),
-        DataLossRisk::Certain => view::badge(Tone::Bad, "Recovery loses data"),
-        DataLossRisk::Unknown => view::badge(Tone::Unknown, "Data loss unknown"),
-    });
     html! {
         p {
-            (risk.unwrap_or_default())
+            (partition.data_loss.map(data_loss).unwrap_or_default())
             @if let Some(since) = &partition.quorum_lost_since { " No quorum since " (exact(since)) "." }
             @if let Some(text) = &partition.explanation { " " (view::prose(&sentence(text))) }
         }

@@ -39,6 +39,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             (fact("Epoch", &lease.epoch))
             (fact("Work runs at", &label(lease.ownership.as_str())))
             (fact("Preferred site", &lease.preferred.as_deref().unwrap_or("None")))
+            (fact("Fails over when", &match lease.follow_workers {
+                Some(true) if lease.awaits_worker => "The site is down; a forced move awaits its first worker",
+                Some(true) => "The site is down or has no workers",
+                Some(false) | None => "The site is down",
+            }))
             (fact("Failback", &if lease.fail_back.is_some() { "Automatic" } else { "Manual" }))
             @if let Some(until) = &lease.failover_paused_until { (fact("Failover paused until", &exact(until))) }
         } }
@@ -143,7 +148,7 @@ pub(super) fn receipt_table(ctx: &Context<'_>, receipts: &[LeaseReceipt]) -> Mar
             tr {
                 td { (it.epoch) }
                 td { (view::badge(if it.cause == "failover" { Tone::Warning } else { Tone::Neutral }, &cause(&it.cause))) }
-                td { (route(it)) }
+                td { (route(it)) @if let Some(reason) = &it.reason { " " span.tag { (label(reason)) } } }
                 td { (relative(&it.ended_at, ctx.now)) }
                 td { (or(&it.by, "–")) }
                 td { @if let Some(pause) = it.pause_ms { (millis(pause)) } @else { (view::unknown()) } }
