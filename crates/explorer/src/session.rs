@@ -55,7 +55,9 @@ pub(crate) fn page(next: &str, refusal: Option<&ProblemBody>) -> Page {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }
         form.stack method="post" action="./sign-in" {
             input type="hidden" name="next" value=(next);
-            label { "Token" input type="password" name="token" autocomplete="current-password" required autofocus; }
+            label {
+                "Token" input type="password" name="token" autocomplete="current-password" required autofocus;
+            }
             button.button.accent { "Sign in" }
         }
         p.muted { "A security admin can create a token:" }

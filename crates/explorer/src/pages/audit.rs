@@ -40,8 +40,13 @@ pub(crate) async fn log(ctx: &Context<'_>) -> Result<Page> {
         (view::staleness(list.as_of.as_ref()))
         section.card {
             @if list.events.is_empty() {
-                (view::empty("No audit events", "Changes to hubs, nodes, leases and credentials are recorded here."))
-            } @else { (view::table(&["#", "Time", "Actor", "Operation", "Target", "Details", "Outcome"], &rows)) }
+                (view::empty(
+                    "No audit events",
+                    "Changes to hubs, nodes, leases and credentials are recorded here.",
+                ))
+            } @else {
+                (view::table(&["#", "Time", "Actor", "Operation", "Target", "Details", "Outcome"], &rows))
+            }
             (view::pager(ctx, "audit", (after > 0).then(|| after.to_string()).as_deref()))
         }
         (view::command("outlast audit verify"))
@@ -69,7 +74,12 @@ pub(crate) async fn approvals(ctx: &Context<'_>) -> Result<Page> {
             @if list.approvals.is_empty() {
                 (view::empty("Nothing awaits approval",
                     "With `second_person = true` in the cluster specification, irreversible operations wait here."))
-            } @else { (view::table(&["#", "Requester", "Operation", "Target", "Details", "Expires", "Approval"], &rows)) }
+            } @else {
+                (view::table(
+                    &["#", "Requester", "Operation", "Target", "Details", "Expires", "Approval"],
+                    &rows,
+                ))
+            }
         }
     };
     Ok(Page::live("Approvals", body))

@@ -36,14 +36,19 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         @if let Err(problem) = &status { (view::problem(problem)) }
         @if let Some(hub) = hub { (summary(ctx, hub)) }
         @if archives.is_ok() || !is_disabled {
-            (view::card("Restorable range", &archives.as_ref().map_or_else(|it| view::problem(it), |it| ranges(ctx, it))))
+            (view::card(
+                "Restorable range",
+                &archives.as_ref().map_or_else(|it| view::problem(it), |it| ranges(ctx, it)),
+            ))
         }
         (view::card("Restores", &restores.map_or_else(|it| view::problem(&it), |it| restore_table(ctx, &it))))
     };
     let buttons = html! {
         @if hub.is_some_and(|hub| !hub.freezes.is_empty()) { (actions::button(ctx, "hub thaw", "")) }
         (actions::button(ctx, if is_disabled { "backup enable" } else { "backup create" }, ""))
-        @if archives.is_ok() { (actions::button(ctx, "backup verify", "")) (actions::button(ctx, "hub restore", "")) }
+        @if archives.is_ok() {
+            (actions::button(ctx, "backup verify", "")) (actions::button(ctx, "hub restore", ""))
+        }
     };
     Page { buttons, ..Page::live("Backups", body) }
 }
@@ -73,14 +78,18 @@ fn ranges(ctx: &Context<'_>, list: &ArchiveList) -> Markup {
     let time = |text: &str| parse_time(text).unwrap_or(ctx.now);
     let earliest = list.archives.iter().flat_map(|it| &it.ranges).map(|it| time(&it.from)).min();
     html! {
-        @for problem in list.archives.iter().filter_map(|it| it.problem.as_ref()) { (view::warning(Tone::Bad, problem)) }
+        @for problem in list.archives.iter().filter_map(|it| it.problem.as_ref()) {
+            (view::warning(Tone::Bad, problem))
+        }
         @if let Some(scale) = earliest.map(|from| Scale { from, to: ctx.now }) {
             div.scroll tabindex="0" { table.chart {
                 thead { tr { th { "Archive" } th { (scale.clock_axis()) } } }
                 tbody { @for archive in &list.archives { tr {
                     td title=(archive.archive) { code { (clip(&archive.archive, 16)) } }
                     td { (lane(&html! {
-                        @for it in &archive.ranges { (scale.bar(time(&it.from), time(&it.to), Tone::Good, "Restorable")) }
+                        @for it in &archive.ranges {
+                            (scale.bar(time(&it.from), time(&it.to), Tone::Good, "Restorable"))
+                        }
                         @for it in &archive.gaps { (scale.bar(time(&it.from), time(&it.to), Tone::Bad, "Gap")) }
                     })) }
                 } } }
@@ -89,7 +98,10 @@ fn ranges(ctx: &Context<'_>, list: &ArchiveList) -> Markup {
                 p { "Any time from " code { (it.from) } " to " code { (it.to) } }
             }
         } @else {
-            (view::empty("No restore point yet", "The first one appears when every partition has uploaded a snapshot."))
+            (view::empty(
+                "No restore point yet",
+                "The first one appears when every partition has uploaded a snapshot.",
+            ))
         }
     }
 }

@@ -76,24 +76,32 @@ pub(crate) async fn apply(ctx: &Context<'_>) -> Result<Page> {
     let summary = format!("{} changed, {} failed", plural(changed, "instance"), number(failed));
     let failures = html! {
         @for it in &batch.failures {
-            tr { td { (view::instance_link(ctx, &it.id)) } td { (clip(&it.detail, 300)) " " (view::code(&it.code)) } }
+            tr {
+                td { (view::instance_link(ctx, &it.id)) }
+                td { (clip(&it.detail, 300)) " " (view::code(&it.code)) }
+            }
         }
     };
     let body = html! {
         @if let Some(problem) = &error { (view::problem(problem)) }
         @if let Some(cursor) = &batch.next {
             // The script continues on its own only while nothing needs the user's attention.
-            form.card.stack.narrow method="post" action="./bulk" data-continue[error.is_none() && batch.failures.is_empty()] {
+            form.card.stack.narrow method="post" action="./bulk"
+                data-continue[error.is_none() && batch.failures.is_empty()] {
                 label { (summary) progress value=(changed.saturating_add(failed)) max=(total) {} }
                 (view::hidden(&ctx.params.with(&[
                     ("cursor", cursor), ("changed", &changed.to_string()), ("failed", &failed.to_string()),
                 ])))
-                div.buttons { button.button.danger { "Continue" } a.button href=(ctx.url("instances", &[])) { "Stop" } }
+                div.buttons {
+                    button.button.danger { "Continue" } a.button href=(ctx.url("instances", &[])) { "Stop" }
+                }
             }
         } @else {
             (view::notice(if failed == 0 { Tone::Good } else { Tone::Warning }, "Finished", &summary))
         }
-        @if !batch.failures.is_empty() { (view::card("Failures in this batch", &view::table(&["Instance", "Cause"], &failures))) }
+        @if !batch.failures.is_empty() {
+            (view::card("Failures in this batch", &view::table(&["Instance", "Cause"], &failures)))
+        }
     };
     Ok(Page {
         status: error.map_or(200, |it| it.status),

@@ -25,7 +25,10 @@ pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
     let rows = html! {
         @for it in &list.entities {
             tr {
-                td { (view::instance_link(ctx, &it.id)) @if it.stuck.is_some() { " " (view::badge(Tone::Bad, "Stuck")) } }
+                td {
+                    (view::instance_link(ctx, &it.id))
+                    @if it.stuck.is_some() { " " (view::badge(Tone::Bad, "Stuck")) }
+                }
                 td { (it.state_bytes.map_or_else(|| "None".to_owned(), |size| bytes(size.into()))) }
                 td { (it.backlog) }
                 td { (lock(ctx, it)) }
@@ -49,7 +52,10 @@ pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
                 }
             }
             @if list.entities.is_empty() {
-                (view::empty("No entities match", "An entity exists once a client or orchestration has signalled it."))
+                (view::empty(
+                    "No entities match",
+                    "An entity exists once a client or orchestration has signalled it.",
+                ))
             } @else { (view::table(&["Entity", "State", "Pending operations", "Lock", "Modified"], &rows)) }
             (view::pager(ctx, "entities", list.next.as_deref()))
         }
@@ -72,7 +78,10 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
             (fact("Pending operations", &entity.backlog))
             (fact("Lock", &lock(ctx, &entity)))
         } }
-        (view::card("State", &value::json(entity.state.as_deref(), &ctx.url("download", &[("id", id), ("part", "state")]))))
+        (view::card(
+            "State",
+            &value::json(entity.state.as_deref(), &ctx.url("download", &[("id", id), ("part", "state")])),
+        ))
     };
     let buttons = html! {
         (actions::button(ctx, "entity signal", id))

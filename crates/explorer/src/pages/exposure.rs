@@ -129,7 +129,9 @@ impl Exposure<'_> {
         };
         html! {
             (view::table(&["Level", "Any one of", "Service", "Data, if it never returns"], &rows))
-            @for warning in self.plan.warnings.iter().take(5) { p.muted { (view::prose(&view::format::sentence(warning))) } }
+            @for warning in self.plan.warnings.iter().take(5) {
+                p.muted { (view::prose(&view::format::sentence(warning))) }
+            }
         }
     }
 

@@ -75,7 +75,9 @@ pub(super) fn form(ctx: &Context<'_>) -> Markup {
             (view::hidden(&Params::default().with(&[("hub", &ctx.hub), ("status", params.get("status"))])))
             div.fields {
                 @for (name, label) in TEXTS { label { (label) input name=(name) value=(params.get(name)); } }
-                @for tag in params.all("tag").iter().skip(1) { label { "And tag" input name="tag" value=(tag); } }
+                @for tag in params.all("tag").iter().skip(1) {
+                    label { "And tag" input name="tag" value=(tag); }
+                }
                 button.button.accent { "Search" }
                 @if is_narrowed(params) { a.button href=(ctx.url("instances", &[])) { "Clear" } }
             }

@@ -55,7 +55,9 @@ fn preflight(ctx: &Context<'_>, plan: &LeaseMoved) -> Markup {
     html! {
         form.card.stack.narrow method="post" action="./handover" {
             h2 { (sites::party(&plan.from, &plan.lease.app)) " → " (target) }
-            @if plan.allowed { (view::notice(Tone::Good, "Preflight passed", "No acknowledged write is lost in a handover.")) }
+            @if plan.allowed {
+                (view::notice(Tone::Good, "Preflight passed", "No acknowledged write is lost in a handover."))
+            }
             @for blocker in &plan.blockers { (view::notice(Tone::Bad, "Blocked", blocker)) }
             @for note in &plan.notes { p { (view::prose(&sentence(note))) } }
             @if let Some(it) = &plan.preflight {
@@ -120,13 +122,19 @@ async fn progress(ctx: &Context<'_>, epoch: u64) -> Result<Page> {
             h2 { "Moving to " (sites::party(&moving.to, &moving.app)) " with epoch " (moving.epoch) }
             @if let Ok(topology) = &topology {
                 @let site = topology.nodes.iter().filter(|it| it.site.as_deref().unwrap_or_default() == moving.to);
-                @let led = site.flat_map(|it| topology.replicas_on(it.id)).filter(|it| it.1.leader == Some(it.2.node)).count();
+                @let replicas = site.flat_map(|it| topology.replicas_on(it.id));
+                @let led = replicas.filter(|it| it.1.leader == Some(it.2.node)).count();
                 @let total = topology.hubs.first().map_or(0, |hub| hub.partitions.len());
-                label { (led) " of " (total) " partition leaders are at the target site" progress value=(led) max=(total) {} }
+                label {
+                    (led) " of " (total) " partition leaders are at the target site"
+                    progress value=(led) max=(total) {}
+                }
             }
             p {
                 "Started " (relative(&moving.began_at, ctx.now)) "."
-                @if let Some(at) = &moving.expires_at { " Unless it completes, it is rolled back " (relative(at, ctx.now)) "." }
+                @if let Some(at) = &moving.expires_at {
+                    " Unless it completes, it is rolled back " (relative(at, ctx.now)) "."
+                }
             }
         }
     };

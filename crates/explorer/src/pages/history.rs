@@ -57,7 +57,9 @@ pub(super) async fn render(ctx: &Context<'_>, instance: &Instance) -> Result<Mar
         @if rows.is_empty() {
             (view::empty("No events here", "The history begins when a worker runs the first turn."))
         } @else {
-            (view::table(&["#", "Time (UTC)", "Event", "Task", "Name", "Value"], &html! { @for row in rows { (row) } }))
+            (view::table(&["#", "Time (UTC)", "Event", "Task", "Name", "Value"], &html! {
+                @for row in rows { (row) }
+            }))
         }
         div.pager {
             @if first > 1 { a.button href=(from(first.saturating_sub(ROWS_PER_PAGE))) { "Previous" } }
@@ -80,7 +82,9 @@ fn row(ctx: &Context<'_>, id: &str, event: &HistoryEvent) -> Markup {
             td.nowrap { @if let Some(task) = event.task { (task) } }
             td {
                 @if let Some(name) = &event.name { (clip(name, 80)) " " }
-                @if let Some(other) = event.instance.as_ref().filter(|it| *it != id) { (view::instance_link(ctx, other)) }
+                @if let Some(other) = event.instance.as_ref().filter(|it| *it != id) {
+                    (view::instance_link(ctx, other))
+                }
                 @if let Some(site) = &event.site { " at " (site) }
             }
             td {

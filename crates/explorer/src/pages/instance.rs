@@ -26,10 +26,14 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             (view::staleness(instance.as_of.as_ref()))
             @if let Some(it) = &instance.waiting_for {
                 div.notice.(if it.code.is_some() { Tone::Warning } else { Tone::Active }) {
-                    strong { (view::prose(&waiting(it))) " " (view::code(it.code.as_deref().unwrap_or_default())) }
+                    strong {
+                        (view::prose(&waiting(it))) " " (view::code(it.code.as_deref().unwrap_or_default()))
+                    }
                 }
             }
-            @if let Some(failure) = &instance.failure { div.notice.bad { (value::failure(failure, &download("failure"))) } }
+            @if let Some(failure) = &instance.failure {
+                div.notice.bad { (value::failure(failure, &download("failure"))) }
+            }
         }
         section.card { (facts(ctx, &instance)) }
         section.card {
@@ -44,7 +48,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             (view::card("Input", &value::json(instance.input.as_deref(), &download("input"))))
             (view::card("Output", &value::json(instance.output.as_deref(), &download("output"))))
             @if instance.custom_status.is_some() {
-                (view::card("Custom status", &value::json(instance.custom_status.as_deref(), &download("status"))))
+                (view::card(
+                    "Custom status",
+                    &value::json(instance.custom_status.as_deref(), &download("status")),
+                ))
             }
         }
         (CommandLine::new("instance show").argument(id).option("hub", &ctx.hub))
@@ -53,7 +60,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let buttons = html! {
         @if !instance.status.is_final() { (actions::button(ctx, "instance raise", id)) }
         @for action in BulkAction::ALL {
-            @if action.applies_to(instance.status, is_stuck) { (actions::button(ctx, &format!("instance {action}"), id)) }
+            @if action.applies_to(instance.status, is_stuck) {
+                (actions::button(ctx, &format!("instance {action}"), id))
+            }
         }
     };
     Ok(Page { badge: view::status(instance.status), buttons, ..Page::live(id, body) })
@@ -70,12 +79,18 @@ pub(super) fn waiting(waiting: &WaitingFor) -> String {
 fn facts(ctx: &Context<'_>, it: &Instance) -> Markup {
     html! {
         dl.facts {
-            (fact("Orchestration", &html! { a href=(ctx.url("instances", &[("name", &it.name)])) { (clip(&it.name, 100)) } }))
-            @if let Some(version) = it.version.as_ref().filter(|it| !it.is_empty()) { (fact("Version", version)) }
+            (fact("Orchestration", &html! {
+                a href=(ctx.url("instances", &[("name", &it.name)])) { (clip(&it.name, 100)) }
+            }))
+            @if let Some(version) = it.version.as_ref().filter(|it| !it.is_empty()) {
+                (fact("Version", version))
+            }
             (fact("Created", &exact(&it.created_at)))
             (fact("Last progress", &relative(&it.updated_at, ctx.now)))
             (fact("Duration", &instances::duration(it, ctx.now)))
-            (fact("Partition", &html! { a href=(topology::partition_url(&ctx.hub, it.partition)) { (ctx.hub) "/" (it.partition) } }))
+            (fact("Partition", &html! {
+                a href=(topology::partition_url(&ctx.hub, it.partition)) { (ctx.hub) "/" (it.partition) }
+            }))
             @if let Some(parent) = &it.parent { (fact("Parent", &view::instance_link(ctx, parent))) }
             @if !it.tags.is_empty() { (fact("Tags", &value::tags(ctx, &it.tags, 50))) }
         }

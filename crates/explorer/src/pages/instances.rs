@@ -36,7 +36,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
             summary.button { "Bulk action" }
             div {
                 @for verb in BulkAction::ALL.map(BulkAction::as_str) {
-                    a href=(ctx.url_with("bulk", &[("verb", verb), ("cursor", "")])) { (label(verb)) " all matches…" }
+                    a href=(ctx.url_with("bulk", &[("verb", verb), ("cursor", "")])) {
+                        (label(verb)) " all matches…"
+                    }
                 }
             }
         }
@@ -68,7 +70,9 @@ async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
 
 fn status_tabs(ctx: &Context<'_>, hub: Option<&Hub>) -> Markup {
     let tab = |status: &str, count: Option<u64>| {
-        let text = html! { (label(view::format::or(status, "all"))) @if let Some(it) = count { small { (number(it)) } } };
+        let text = html! {
+            (label(view::format::or(status, "all"))) @if let Some(it) = count { small { (number(it)) } }
+        };
         let is_current = ctx.params.get("status").split(',').any(|it| it == status);
         view::tab(&ctx.url_with("instances", &[("status", status), ("cursor", "")]), is_current, &text)
     };
@@ -85,11 +89,16 @@ fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
     html! {
         @if !list.instances.is_empty() {
             (table(ctx, &list.instances))
-            @if list.next.is_some() { p.muted { "Listed by partition. Filter by time to see the newest instances." } }
+            @if list.next.is_some() {
+                p.muted { "Listed by partition. Filter by time to see the newest instances." }
+            }
         } @else if list.next.is_some() {
             (view::empty("No matches so far", "Part of the hub was searched. Continue with the next page."))
         } @else if filters::is_narrowed(&ctx.params) || ctx.params.has("status") {
-            (view::empty("No instance matches", "Names, versions and tags must match exactly. Try fewer filters."))
+            (view::empty(
+                "No instance matches",
+                "Names, versions and tags must match exactly. Try fewer filters.",
+            ))
         } @else {
             (view::empty("No instances yet", "Start one from an SDK client, or with the button above."))
         }
@@ -103,12 +112,17 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
             tr {
                 td { (view::status(it.status)) }
                 td { (view::instance_link(ctx, &it.id)) }
-                td { (clip(&it.name, 60)) @if let Some(version) = &it.version { " " span.muted { (clip(version, 20)) } } }
+                td {
+                    (clip(&it.name, 60))
+                    @if let Some(version) = &it.version { " " span.muted { (clip(version, 20)) } }
+                }
                 td { (relative(&it.created_at, ctx.now)) }
                 td.nowrap { (duration(it, ctx.now)) }
                 td.muted {
                     @if let Some(failure) = &it.failure { (clip(&failure.message, 70)) " " }
-                    @if let Some(waiting) = &it.waiting_for { (clip(&super::instance::waiting(waiting), 70)) " " }
+                    @if let Some(waiting) = &it.waiting_for {
+                        (clip(&super::instance::waiting(waiting), 70)) " "
+                    }
                     (value::tags(ctx, &it.tags, 2))
                 }
             }

@@ -37,7 +37,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             }
             @if depths.len() > 1 {
                 div.segments {
-                    @for it in depths { (view::tab(&link("columns", LEVELS[it]), it == depth, &format!("By {}", LEVELS[it]))) }
+                    @for it in depths {
+                        (view::tab(&link("columns", LEVELS[it]), it == depth, &format!("By {}", LEVELS[it])))
+                    }
                 }
             }
         }
@@ -136,7 +138,9 @@ fn tile(ctx: &Context<'_>, topology: &Topology, node: &ClusterNode, is_lost: boo
         div.tile.down[node.unresponsive_since.is_some()].lost[is_lost].highlighted[is_highlighted] {
             div.toolbar {
                 a href=(ctx.url("node", &[("id", &node.id.to_string())])) { strong { (node.name) } }
-                @if is_lost { (view::badge(Tone::Neutral, "Assumed lost")) } @else { (topology.node_badge(node)) }
+                @if is_lost { (view::badge(Tone::Neutral, "Assumed lost")) } @else {
+                    (topology.node_badge(node))
+                }
             }
             p.muted {
                 (plural(leaders as u64, "leader")) " · " (plural(replicas.len() as u64, "replica"))

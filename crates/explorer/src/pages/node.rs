@@ -39,7 +39,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                 @if let Some(queued) = node.queued { (fact("Queued writes", &queued)) }
                 @for (name, value) in &node.labels { (fact(name, value)) }
             }
-            @if let Some(health) = &topology.health { (topology::findings(ctx, health, &topology::node_subject(node))) }
+            @if let Some(health) = &topology.health {
+                (topology::findings(ctx, health, &topology::node_subject(node)))
+            }
         }
         (view::card("Replicas", &view::table(&["Partition", "Role", "Lag", "Partition health"], &rows)))
     };

@@ -173,13 +173,17 @@ fn hub_table(
             tr {
                 td {
                     a href=(link("instances", "")) { strong { (name) } }
-                    @if hub.is_some_and(|hub| !hub.freezes.is_empty()) { " " (view::badge(Tone::Warning, "Frozen")) }
+                    @if hub.is_some_and(|hub| !hub.freezes.is_empty()) {
+                        " " (view::badge(Tone::Warning, "Frozen"))
+                    }
                 }
                 td {
                     @if let Some(owner) = hub.and_then(|hub| hub.owner.as_ref()) {
                         a href=(link("sites", "")) { (sites::party(&owner.site, &owner.app)) }
                         span.muted { " epoch " (owner.epoch) " " }
-                        @if let Some(to) = &owner.moving_to { (view::badge(Tone::Active, &format!("Moving to {to}"))) }
+                        @if let Some(to) = &owner.moving_to {
+                            (view::badge(Tone::Active, &format!("Moving to {to}")))
+                        }
                         @if owner.unowned_since.is_some() { (view::badge(Tone::Bad, "Down")) }
                     } @else { (view::unknown()) }
                 }
@@ -190,7 +194,9 @@ fn hub_table(
                     } @else { (view::unknown()) }
                 }
                 td {
-                    a href=(link("instances", "pending,running")) { (count(&[Status::Pending, Status::Running])) }
+                    a href=(link("instances", "pending,running")) {
+                        (count(&[Status::Pending, Status::Running]))
+                    }
                     @if let Some(stuck) = hub.and_then(|hub| hub.stuck).filter(|stuck| *stuck > 0) {
                         " " a.badge.bad href=(link("instances", "stuck")) { (number(stuck)) " stuck" }
                     }

@@ -56,7 +56,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             @for recovery in list.recoveries.iter().rev() { (receipt(recovery)) }
             @if list.recoveries.is_empty() && status.partitions.is_empty() {
                 section.card {
-                    (view::empty("No recoveries", "After a quorum loss, this page shows the evidence and the next command."))
+                    (view::empty(
+                        "No recoveries",
+                        "After a quorum loss, this page shows the evidence and the next command.",
+                    ))
                 }
             }
         } @else {
@@ -143,7 +146,9 @@ pub(super) fn evidence(partition: &PartitionDiagnosis) -> Markup {
                 td {
                     (view::badge(tone, &label(&replica.state)))
                     @if let Some(error) = &replica.error { p { (clip(error, 500)) } }
-                    @if let Some(it) = &replica.last_panic { p { "Panic at " (exact(&it.at)) ": " (clip(&it.message, 500)) } }
+                    @if let Some(it) = &replica.last_panic {
+                        p { "Panic at " (exact(&it.at)) ": " (clip(&it.message, 500)) }
+                    }
                 }
                 @if let Some(log) = &replica.log {
                     td { (log.lineage) }

@@ -28,7 +28,9 @@ fn progress(it: &BackupProgress) -> Markup {
     html! {
         label {
             (bytes(it.bytes)) " of " (bytes(it.total_bytes)) " read"
-            @if let Some(seconds) = it.eta_seconds { ", about " (millis(seconds.saturating_mul(1_000))) " left" }
+            @if let Some(seconds) = it.eta_seconds {
+                ", about " (millis(seconds.saturating_mul(1_000))) " left"
+            }
             progress value=[(it.total_bytes > 0).then_some(it.bytes)] max=(it.total_bytes) {}
         }
     }
@@ -48,7 +50,11 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
         @if let Some(plan) = &result.plan { (confirmation(ctx, plan)) }
         @if let Some(point) = &result.point {
             @let verified = point.instances.map(|count| format!("Instances verified: {}", number(count)));
-            (view::notice(Tone::Good, &format!("{} is restorable to {}", point.hub, point.at), &verified.unwrap_or_default()))
+            (view::notice(
+                Tone::Good,
+                &format!("{} is restorable to {}", point.hub, point.at),
+                &verified.unwrap_or_default(),
+            ))
         }
     };
     let title = if result.plan.is_some() { "Restore preview" } else { "Backup task" };
@@ -68,7 +74,9 @@ fn confirmation(ctx: &Context<'_>, plan: &RestorePlan) -> Markup {
                 (CommandLine::new("hub restore").argument(&it.point.hub).option("at", &it.point.at)
                     .option("as", if it.replaces { "" } else { &it.hub }).flag("replace", it.replaces))
             }
-            div.buttons { button.button.danger { "Start restore" } a.button href=(ctx.url("backups", &[])) { "Cancel" } }
+            div.buttons {
+                button.button.danger { "Start restore" } a.button href=(ctx.url("backups", &[])) { "Cancel" }
+            }
         }
     }
 }
@@ -80,15 +88,18 @@ fn preview(plan: &PlannedRestore) -> Markup {
             p { "The restored hub starts frozen, so you can inspect it before any work runs." }
             @if let Some(preview) = &plan.preview {
                 @for gap in &preview.incomplete { (view::notice(Tone::Unknown, "Not examined", gap)) }
-                (view::table(&["Since the restore point", "Unchanged", "Changed: go back", "Created: left out", "Deleted: return"],
-                    &html! { (counts("Instances", preview.instances.as_ref())) (counts("Entities", preview.entities.as_ref())) }))
+                (view::table(&["Kind", "Unchanged", "Rolled back", "Left out", "Brought back"], &html! {
+                    (counts("Instances", preview.instances.as_ref()))
+                    (counts("Entities", preview.entities.as_ref()))
+                }))
                 details {
                     summary { "Examples of differences" }
                     (view::table(&["ID", "At the restore point", "Now"], &html! {
                         @for it in preview.instances.iter().chain(&preview.entities).flat_map(|it| &it.samples) {
                             tr {
                                 td.id { (it.id) }
-                                td { (it.before.as_deref().unwrap_or("Absent")) } td { (it.after.as_deref().unwrap_or("Absent")) }
+                                td { (it.before.as_deref().unwrap_or("Absent")) }
+                                td { (it.after.as_deref().unwrap_or("Absent")) }
                             }
                         }
                     }))
@@ -116,7 +127,10 @@ fn repeated(title: &str, work: &RepeatedWork) -> Markup {
             span { (title) }
             strong { (number(work.count)) }
             @if !work.samples.is_empty() {
-                details { summary { "Examples" } @for it in &work.samples { p { code { (it.instance) } " " (it.detail) } } }
+                details {
+                    summary { "Examples" }
+                    @for it in &work.samples { p { code { (it.instance) } " " (it.detail) } }
+                }
             }
         }
     }
@@ -140,7 +154,11 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
     let body = html! {
         @if let Some(error) = &it.error { (view::warning(Tone::Bad, error)) }
         @if it.state == RestoreState::Done {
-            (view::notice(Tone::Good, &format!("Task hub {} is restored", it.hub), "It stays frozen until it is thawed."))
+            (view::notice(
+                Tone::Good,
+                &format!("Task hub {} is restored", it.hub),
+                "It stays frozen until it is thawed.",
+            ))
         }
         section.card {
             @if is_running { (progress(&it.progress)) }

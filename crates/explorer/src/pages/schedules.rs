@@ -39,7 +39,9 @@ fn row(ctx: &Context<'_>, it: &Schedule) -> Markup {
         tr {
             td { (view::badge(tone, &label(it.state.as_str()))) }
             td { strong { (it.name) } @if let Some(why) = &it.paused_because { p.muted { (clip(why, 100)) } } }
-            td { a href=(ctx.url("instances", &[("name", &it.orchestration)])) { (clip(&it.orchestration, 60)) } }
+            td {
+                a href=(ctx.url("instances", &[("name", &it.orchestration)])) { (clip(&it.orchestration, 60)) }
+            }
             td {
                 @if let Some(cron) = &it.cron { code { (cron) } " " (it.zone.as_deref().unwrap_or("UTC")) }
                 @if let Some(seconds) = it.every_seconds { "Every " (millis(seconds.saturating_mul(1_000))) }
@@ -48,7 +50,9 @@ fn row(ctx: &Context<'_>, it: &Schedule) -> Markup {
             td {
                 (number(it.started))
                 @if it.skipped > 0 { ", " (number(it.skipped)) " skipped" }
-                @if let Some(id) = &it.last_instance { " " a.tag href=(ctx.url("instance", &[("id", id)])) { "latest" } }
+                @if let Some(id) = &it.last_instance {
+                    " " a.tag href=(ctx.url("instance", &[("id", id)])) { "latest" }
+                }
             }
             td { div.buttons {
                 (actions::button(ctx, "schedule trigger", &it.name))

@@ -25,7 +25,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let body = html! {
         (view::staleness(lease.as_of.as_ref()))
         @if let Some(since) = &lease.unowned_since {
-            (view::notice(Tone::Bad, "The owner is down and the hub has not failed over", &format!("Since {}", exact(since))))
+            (view::notice(
+                Tone::Bad,
+                "The owner is down and the hub has not failed over",
+                &format!("Since {}", exact(since)),
+            ))
         }
         @if let Some(moving) = &lease.moving {
             div.notice.active { p {
@@ -45,7 +49,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                 Some(false) | None => "The site is down",
             }))
             (fact("Failback", &if lease.fail_back.is_some() { "Automatic" } else { "Manual" }))
-            @if let Some(until) = &lease.failover_paused_until { (fact("Failover paused until", &exact(until))) }
+            @if let Some(until) = &lease.failover_paused_until {
+                (fact("Failover paused until", &exact(until)))
+            }
         } }
         @if let Ok(topology) = &topology { (site_cards(ctx, &lease, topology)) }
         (view::card("Ownership over time", &ownership(ctx, &lease, &receipts, created)))
@@ -100,9 +106,14 @@ fn site_cards(ctx: &Context<'_>, lease: &HubLease, topology: &Topology) -> Marku
                     dl.facts {
                         (fact("Nodes up", &format!("{up} of {}", nodes.len())))
                         (fact("Replicas", &replicas.len()))
-                        (fact("Largest lag", &topology::lag(replicas.iter().try_fold(0, |max, it| Some(it.2.lag?.max(max))))))
+                        (fact(
+                            "Largest lag",
+                            &topology::lag(replicas.iter().try_fold(0, |max, it| Some(it.2.lag?.max(max)))),
+                        ))
                     }
-                    @if state == "Standby" { a.button href=(ctx.url("handover", &[("to", site)])) { "Hand over to " (site) } }
+                    @if state == "Standby" {
+                        a.button href=(ctx.url("handover", &[("to", site)])) { "Hand over to " (site) }
+                    }
                 }
             }
         }
@@ -129,7 +140,12 @@ fn ownership(ctx: &Context<'_>, lease: &HubLease, receipts: &[LeaseReceipt], cre
                 @for owner in periods.iter().map(|it| &it.0).collect::<BTreeSet<_>>() {
                     tr { td { (owner) } td { (lane(&html! {
                         @for (index, (_, from)) in periods.iter().enumerate().filter(|(_, it)| it.0 == *owner) {
-                            (scale.bar(*from, periods.get(index + 1).map_or(ctx.now, |it| it.1), Tone::Active, owner))
+                            (scale.bar(
+                                *from,
+                                periods.get(index + 1).map_or(ctx.now, |it| it.1),
+                                Tone::Active,
+                                owner,
+                            ))
                         }
                         @for (_, at) in &periods[1..] { (scale.marker(*at)) }
                     })) } }
@@ -147,7 +163,12 @@ pub(super) fn receipt_table(ctx: &Context<'_>, receipts: &[LeaseReceipt]) -> Mar
         @for it in receipts.iter().rev() {
             tr {
                 td { (it.epoch) }
-                td { (view::badge(if it.cause == "failover" { Tone::Warning } else { Tone::Neutral }, &cause(&it.cause))) }
+                td {
+                    (view::badge(
+                        if it.cause == "failover" { Tone::Warning } else { Tone::Neutral },
+                        &cause(&it.cause),
+                    ))
+                }
                 td { (route(it)) @if let Some(reason) = &it.reason { " " span.tag { (label(reason)) } } }
                 td { (relative(&it.ended_at, ctx.now)) }
                 td { (or(&it.by, "–")) }
@@ -157,7 +178,9 @@ pub(super) fn receipt_table(ctx: &Context<'_>, receipts: &[LeaseReceipt]) -> Mar
                     @if it.unknown_writes.is_empty() { "None recorded" } @else {
                         details {
                             summary { (plural(it.unknown_writes.len() as u64, "write")) }
-                            @for write in &it.unknown_writes { p { (write.verb) " " (view::instance_link(ctx, &write.instance)) } }
+                            @for write in &it.unknown_writes {
+                                p { (write.verb) " " (view::instance_link(ctx, &write.instance)) }
+                            }
                         }
                     }
                 }

@@ -17,7 +17,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         @for it in &hub.workers {
             @let (tone, state, meaning) = match it.state {
                 WorkerState::Works => (Tone::Good, "Active", "All work"),
-                WorkerState::RunsActivities => (Tone::Active, "Activities", "Activities that the lease policy allows"),
+                WorkerState::RunsActivities => (
+                    Tone::Active,
+                    "Activities",
+                    "Activities that the lease policy allows",
+                ),
                 WorkerState::StandsBy => (Tone::Neutral, "Standby", "Nothing until it owns the hub"),
                 WorkerState::Refused => (Tone::Bad, "Rejected", "Nothing, because another app owns the hub"),
                 WorkerState::Unknown => (Tone::Unknown, "Unknown", ""),

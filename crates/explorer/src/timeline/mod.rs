@@ -50,10 +50,15 @@ pub(crate) async fn render(ctx: &Context<'_>, instance: &Instance) -> Result<Mar
         @if instance.as_of.is_none() { (view::staleness(reader.as_of.as_ref())) }
         @if !chart.is_complete {
             (view::notice(Tone::Warning, "The timeline is incomplete",
-                &format!("It covers the first {} events. The history has all of them.", number(reader.position))))
+                &format!(
+                    "It covers the first {} events. The history has all of them.",
+                    number(reader.position),
+                )))
         }
         (chart.render(&steps))
-        @if receipts.is_none() { p.muted { "Failovers are not marked, because the lease history is unavailable." } }
+        @if receipts.is_none() {
+            p.muted { "Failovers are not marked, because the lease history is unavailable." }
+        }
     })
 }
 
@@ -89,7 +94,8 @@ impl Chart<'_> {
             (self.toolbar())
             div.scroll tabindex="0" { table.chart.timeline data-from=(visible.from) data-to=(visible.to) {
                 thead { tr {
-                    th { "Step" } th { (visible.axis(&|at| between(whole.from, at))) } th { "Duration" } th { "Result" }
+                    th { "Step" }
+                    th { (visible.axis(&|at| between(whole.from, at))) } th { "Duration" } th { "Result" }
                 } }
                 tbody {
                     tr {
@@ -101,10 +107,14 @@ impl Chart<'_> {
                     @for (_, row) in &rows { (row) }
                 }
             } }
-            @if steps.is_empty() { (view::empty("No steps to show", "Activities, timers and events appear here.")) }
+            @if steps.is_empty() {
+                (view::empty("No steps to show", "Activities, timers and events appear here."))
+            }
             @if last_page > 0 {
                 div.pager {
-                    span.muted { (number(steps.len() as u64)) " steps, page " (page + 1) " of " (last_page + 1) }
+                    span.muted {
+                        (number(steps.len() as u64)) " steps, page " (page + 1) " of " (last_page + 1)
+                    }
                     @if page > 0 { a.button href=(page_url(page - 1)) { "Previous" } }
                     @if page < last_page {
                         a.button href=(page_url(page + 1)) { "Next" }
@@ -181,7 +191,9 @@ impl Chart<'_> {
                     @if step.attempts.len() > 1 { " " span.tag { (step.attempts.len()) " attempts" } }
                 }
                 td { (self.lane(&shapes)) }
-                td { @if !step.kind.is_instant() { (between(step.start(), step.end().unwrap_or(self.whole.to))) } }
+                td {
+                    @if !step.kind.is_instant() { (between(step.start(), step.end().unwrap_or(self.whole.to))) }
+                }
                 td {
                     @if let Some((tone, label)) = step.attempts.last().map(|it| self.result(step.kind, &it.outcome)) {
                         (view::badge(tone, label))

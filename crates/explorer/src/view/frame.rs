@@ -143,7 +143,10 @@ pub(crate) fn signed_in(
                 @if !ctx.session.serving && name != "recovery" {
                     div.notice.bad {
                         strong { "This node is not serving" }
-                        p { "It shows what it last knew. " a href=(ctx.url("recovery", &[])) { "See how to recover" } }
+                        p {
+                            "It shows what it last knew. "
+                            a href=(ctx.url("recovery", &[])) { "See how to recover" }
+                        }
                     }
                 }
                 (actions::confirmation(ctx))
@@ -176,7 +179,9 @@ fn menu(ctx: &Context<'_>, name: &str) -> Markup {
                     (item.label)
                 }
             }
-            small { "Served by " (format::or(&ctx.session.node, "this node")) br; "Outlast " (ctx.session.version) }
+            small {
+                "Served by " (format::or(&ctx.session.node, "this node")) br; "Outlast " (ctx.session.version)
+            }
         }
     }
 }

@@ -168,7 +168,9 @@ pub(crate) fn warning(tone: Tone, warning: &Warning) -> Markup {
 
 /// Links an error code to its explanation.
 pub(crate) fn code(code: &str) -> Markup {
-    html! { @if !code.is_empty() { a.code href={ "../api/v1/errors/" (api::percent_encode(code)) } { (code) } } }
+    html! {
+        @if !code.is_empty() { a.code href={ "../api/v1/errors/" (api::percent_encode(code)) } { (code) } }
+    }
 }
 
 /// Text in which backticks mark code.
@@ -201,8 +203,12 @@ pub(crate) fn instance_link(ctx: &Context<'_>, id: &str) -> Markup {
 pub(crate) fn pager(ctx: &Context<'_>, page: &str, next: Option<&str>) -> Markup {
     html! {
         div.pager {
-            @if ctx.params.has("cursor") { a.button href=(ctx.url_with(page, &[("cursor", "")])) { "First page" } }
-            @if let Some(next) = next { a.button href=(ctx.url_with(page, &[("cursor", next)])) { "Next page" } }
+            @if ctx.params.has("cursor") {
+                a.button href=(ctx.url_with(page, &[("cursor", "")])) { "First page" }
+            }
+            @if let Some(next) = next {
+                a.button href=(ctx.url_with(page, &[("cursor", next)])) { "Next page" }
+            }
         }
     }
 }

@@ -27,7 +27,9 @@ pub(crate) fn json(value: Option<&RawValue>, download: &str) -> Markup {
 pub(crate) fn failure(failure: &Failure, download: &str) -> Markup {
     html! {
         @for (depth, it) in std::iter::successors(Some(failure), |it| it.cause.as_deref()).enumerate() {
-            p { @if depth > 0 { "Caused by " } strong { (clip(&it.kind, 200)) } ": " (clip(&it.message, 1_000)) }
+            p {
+                @if depth > 0 { "Caused by " } strong { (clip(&it.kind, 200)) } ": " (clip(&it.message, 1_000))
+            }
             @if let Some(trace) = &it.stack_trace {
                 details { summary { "Stack trace" } pre tabindex="0" { (clip(trace, BLOCK_CHARACTERS_MAX)) } }
             }
