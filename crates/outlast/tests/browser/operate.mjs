@@ -124,6 +124,15 @@ async function aBulkActionSparesLaterInstances() {
   assert.notEqual((await show("batch-3")).status, "terminated");
 }
 
+async function aBulkActionContinuesInBatches() {
+  const startOne = () => api("POST", "hubs/fragile/instances", { name: "order" });
+  for (let round = 0; round < 17; round++) await Promise.all(Array.from({ length: 30 }, startOne));
+  await page.goto("bulk?hub=fragile&verb=terminate");
+  await see("No filter is set");
+  await press("Terminate 510 instances");
+  await see(/Finished\s*510 instances changed, 0 failed/);
+}
+
 async function restoreABackup() {
   await page.goto("backups");
   await act("Enable backup", { Location: `file://${setup.archive}` });
@@ -188,6 +197,21 @@ async function formsFromElsewhereAreRefused() {
   assert.equal((await show("order-2")).status, "failed");
 }
 
+async function approveAnotherPersonsRequest() {
+  const specification = { second_person: true };
+  const { plan } = await api("POST", "cluster/apply", { specification });
+  await api("POST", "cluster/apply", { specification, plan });
+  await api("DELETE", "hubs/copy");
+  const { token } = await api("POST", "credentials", { name: "requester", roles: ["recovery-admin"] });
+  const headers = { authorization: `Bearer ${token}` };
+  const remove = () => page.request.delete("../api/v1/hubs/copy?final=true&confirm=copy", { headers });
+  assert.equal((await remove()).status(), 409);
+  await page.goto("approvals");
+  await act("Approve");
+  await see("Approved by admin");
+  assert.equal((await remove()).status(), 204);
+}
+
 async function switchUser(token) {
   await page.locator(".top .end summary").click();
   await page.getByRole("button", { name: "Sign out" }).click();
@@ -219,9 +243,11 @@ await run(
   manageAnInstanceNamedDotDot,
   markupStaysTextAndLargeValuesDownload,
   aBulkActionSparesLaterInstances,
+  aBulkActionContinuesInBatches,
   restoreABackup,
   everyPageIsAccessible,
   keysZoomAndALostConnection,
   formsFromElsewhereAreRefused,
+  approveAnotherPersonsRequest,
   rolesApply,
 );
