@@ -259,12 +259,14 @@ pub struct TurnBudget {
     pub item: usize,
     /// A longer history is streamed: it takes no room, and its payloads are not loaded.
     pub history: usize,
+    /// New events beyond the first. A continue-as-new carries them in its response, whose size is limited.
+    pub events: usize,
 }
 
 impl TurnBudget {
     /// For a worker that cannot stream history.
     pub fn inline(item: usize) -> Self {
-        Self { item, history: item }
+        Self { item, history: item, events: item }
     }
 }
 
@@ -291,7 +293,7 @@ pub fn turn_within(
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
     let inline = if past_bytes > budget.history { 0 } else { past_bytes };
-    let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES);
+    let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
     let (delivered, waiting) = inbox_page(&tx, &instance, room)?;
     let mut new_events = Vec::with_capacity(waiting.len() + 1);
     let started = EventKind::OrchestratorStarted(OrchestratorStarted {});

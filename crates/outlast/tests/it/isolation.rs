@@ -33,6 +33,7 @@ fn limits_and_crash_isolation_hold_across_partition_leaders() {
 fn limits_are_validated_merged_and_kept_across_a_restart() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
+    scenario("backlog", &server.grpc());
     scenario("oversized", &server.grpc());
     let stuck = server.ask_until(&["instance", "show", "large"], |it| it["waiting_for"]["code"] == "OL-3009");
     assert!(stuck["waiting_for"].to_string().contains("--max-work-item"), "{stuck}");

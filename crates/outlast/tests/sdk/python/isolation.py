@@ -12,7 +12,7 @@ from durabletask.grpc_options import GrpcChannelOptions
 from durabletask.worker import TaskHubGrpcWorker
 
 DEADLINE = 90
-LARGE = GrpcChannelOptions(max_receive_message_length=16 << 20)
+LARGE = GrpcChannelOptions(max_receive_message_length=64 << 20)
 SCENARIO, ADDRESS = sys.argv[1:]
 client = TaskHubGrpcClient(host_address=ADDRESS)
 never = threading.Event()
@@ -29,10 +29,17 @@ def collect(ctx, _):
     return total
 
 
+def relay(ctx, count):
+    if not (yield ctx.wait_for_external_event("part")):
+        return count
+    ctx.continue_as_new(count + 1, save_events=True)
+
+
 def start_worker(*activities, **options):
     worker = TaskHubGrpcWorker(host_address=ADDRESS, **options)
     worker.add_orchestrator(job)
     worker.add_orchestrator(collect)
+    worker.add_orchestrator(relay)
     for activity in activities:
         worker.add_activity(activity)
     worker.start()
@@ -115,6 +122,15 @@ def declared_size():
     for size in (5_000_000, 1, 1, 0):
         send(size)
     assert ended("declared").serialized_output == "5000002"
+
+
+def backlog():
+    """Pending events exceed the size limit of a response, so one turn must not get them all."""
+    client.schedule_new_orchestration(relay, instance_id="relay", input=0)
+    for size in [3_500_000] * 6 + [0]:
+        client.raise_orchestration_event("relay", "part", data="x" * size)
+    start_worker(channel_options=LARGE, metadata=[("outlast-max-work-item", "64MiB")])
+    assert ended("relay").serialized_output == "6"
 
 
 def assert_refused(request):

@@ -80,14 +80,9 @@ impl Grant {
     /// The size up to which a turn is filled.
     pub fn turn_budget(&self) -> TurnBudget {
         let streams = self.route.as_ref().is_some_and(|route| route.size.streams_history);
-        if streams {
-            TurnBudget {
-                item: self.bytes_max().min(self.hub_limit),
-                history: work_item::STREAMED_PAST_BYTES_MIN,
-            }
-        } else {
-            TurnBudget::inline(self.bytes_max())
-        }
+        let item = self.bytes_max();
+        let history = if streams { work_item::STREAMED_PAST_BYTES_MIN } else { item };
+        TurnBudget { item, history, events: self.dispatch.0.options.item_bytes_max }
     }
 
     /// Has its partition build the work.
