@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::catalog::recovery::{CursorReport, RecoveryJob, RecoveryStep, SealReport, Selections, Task};
 use engine::catalog::{Command, HubView, NodeState, RemoveNode, Reply};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
-use engine::partition::maintenance::Operation;
+use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, stream};
 use tokio::task::JoinSet;
@@ -230,8 +230,16 @@ impl Executor<'_> {
             drop(tokio::time::timeout(VOTERS_WAIT, Box::pin(self.service.describe(&self.view))).await);
             hub.maintain_all(&Operation::Configure(backup.clone())).await?;
         }
+        // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.
+        let mut of_hub = Vec::new();
+        if let Some(healthy) = (0..hub.partitions()).find(|it| self.job.partition(*it).is_none()) {
+            of_hub = hub.maintenance(PartitionId(healthy)).await?.state.freezes;
+            of_hub.retain(|reason| [FROZEN_MANUALLY, FROZEN_SUPERSEDED].contains(&reason.as_str()));
+        }
         for (_, partition) in self.groups() {
-            // A lagging survivor may have missed the thaw of an earlier recovery.
+            for reason in &of_hub {
+                hub.ask_partition(partition, Operation::Freeze(reason.clone()).into()).await?;
+            }
             for reason in hub.maintenance(partition).await?.state.freezes {
                 if reason == self.job.freeze_reason() || RecoveryJob::has_released(self.jobs, &reason) {
                     hub.ask_partition(partition, Operation::Thaw(reason).into()).await?;

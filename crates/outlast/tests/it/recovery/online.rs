@@ -105,6 +105,7 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     cluster.stop(survivor);
     complete_chain(cluster.nodes[other].server(), "late");
     let before = instances(cluster.nodes[other].server(), "orders");
+    run(cluster.nodes[other].server(), "hub freeze orders --yes");
     lost.into_iter().for_each(|node| cluster.kill(node));
     cluster.start_again(survivor);
 
@@ -129,6 +130,9 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     says(server, "recovery parked orders --drop 0-1-999 --yes", "OL-7006");
     run(server, "recovery decide orders keep --yes");
     server.ask_until(&words("recovery show 1"), |it| it["stage"] == "done" && it["decision"] == "keep");
+    // The survivor never saw the manual freeze.
+    says(server, &format!("--hub orders instance raise {} poke", missing[0]), "OL-6001");
+    run(server, "hub thaw orders --yes");
     complete_chain(server, "afterwards");
     says(server, "audit list", "finish-recovery");
 
