@@ -57,6 +57,8 @@ pub(crate) async fn wide(server: Server) -> anyhow::Result<String> {
     let client = Client::new(&server.grpc)?;
     let worker = worker(&server, Protocol::Batched).orchestration(fan_out).activity(double);
     let worker = worker.activities_max(1_000).start()?;
+    // Creates the hub and its metrics.
+    one(&client, fan_out, 1).await?;
     let mut results = Vec::new();
     for width in [widest.div_ceil(10), widest] {
         let (before, turns) = (server.used()?, server.counter(TURNS)?);
