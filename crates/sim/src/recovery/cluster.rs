@@ -104,7 +104,7 @@ impl<'a> Cluster<'a> {
             });
         }
         let placed = |_| {
-            let count = cluster.pick([2, 3, 3, 3, 4, 4, 5], 1)[0];
+            let count = cluster.pick([2, 3, 3, 3, 3, 4, 5, 5], 1)[0];
             let eligible = (0..NODES).filter(|node| count > 2 || !cluster.is_witness(*node));
             Placed { nodes: ids(&cluster.pick(eligible, count)) }
         };

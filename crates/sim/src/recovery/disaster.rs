@@ -52,8 +52,14 @@ pub(super) async fn strike(cluster: &Cluster<'_>) -> Result<(), Violation> {
         crash(cluster);
         run.pause(300 * MS).await;
     }
-    if random.chance(500) {
-        lag(cluster, holders.iter().copied().filter(|node| !lost.contains(node)).collect()).await;
+    let survivor = cluster.pick(holders.iter().copied().filter(|node| !lost.contains(node)), 1).pop();
+    match (survivor, random.below(4)) {
+        (Some(node), 0 | 1) => lag(cluster, node).await,
+        // A crash during its next append may tear its log.
+        (Some(node), 2) => {
+            run.world().on_disk(node, |disk| disk.crash_at_io(disk.counters().ios + 1 + random.below(2)))
+        }
+        _ => {}
     }
     run.world().start_aside(TARGET, "d0 d0 s0");
     if random.chance(400) {
@@ -67,9 +73,8 @@ pub(super) async fn strike(cluster: &Cluster<'_>) -> Result<(), Violation> {
 }
 
 /// Cuts off one survivor until the loss. If it leads, it gets a tail that the next leader overwrites elsewhere.
-async fn lag(cluster: &Cluster<'_>, survivors: Vec<usize>) {
+async fn lag(cluster: &Cluster<'_>, node: usize) {
     let run = cluster.run;
-    let Some(node) = cluster.pick(survivors, 1).pop() else { return };
     run.world().start_aside(TARGET, "d0 d0 s0");
     run.pause(4 * MS).await;
     run.world().network.isolate(node, NODES);
@@ -109,7 +114,7 @@ pub(super) fn aftershock(cluster: &Cluster<'_>) {
         2 | 3 => {
             cluster.nodes(&[Fate::Down]).into_iter().for_each(|node| cluster.set_fate(node, Fate::Isolated))
         }
-        4 => reconnect(cluster, 1),
+        4 if cluster.run.random.chance(400) => reconnect(cluster, 1),
         _ => {}
     }
 }
