@@ -85,5 +85,12 @@ fn how_long_work_stands_still_when_a_hub_changes_its_site() {
         has_one_owner(&cluster, "east");
         drop(west);
     }
+
+    let _south = worker(&cluster, 2);
+    cluster.ask(2, &["lease", "failure-timeout", "default", "0"]);
+    cluster.ask(2, &["lease", "follow-workers", "default", "on"]);
     drop(east);
+    let after = first_ends_after(&cluster, Instant::now(), "deserted");
+    eprintln!("owner's worker killed: the first orchestration ended after {after:?}");
+    has_one_owner(&cluster, "south");
 }
