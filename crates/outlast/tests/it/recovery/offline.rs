@@ -79,7 +79,8 @@ impl Nodes {
     }
 
     fn await_expulsion(&self, name: &str) {
-        until_it_is(|| self.running[name].get("/readyz"), |answer| answer.contains("OL-5017"));
+        until_it_is(|| self.running[name].status().to_string(), |status| status.contains("OL-5017"));
+        assert!(self.running[name].get("/readyz").contains(" 503 "));
         until_it_is(|| self.scratch.join(name).join("cluster/expelled").exists(), |exists| *exists);
     }
 }

@@ -24,8 +24,8 @@ const RECOVER_ALONE: &str = "Only if the missing nodes are permanently lost: sto
     plan changes nothing and shows what may be lost.";
 const RECOVER_SEVERAL: &str = "Only if the missing nodes are permanently lost: stop all surviving nodes, inspect each, \
     and pass the reports to `outlast cluster recover plan`.";
-const RESTORE_CLUSTER: &str = "No reachable node has the catalog's data. If no other seed node's disk survives, create \
-    a new cluster and restore it from a backup.";
+const RESTORE_CLUSTER: &str = "No reachable node has a catalog replica. `outlast cluster recover` can rebuild it from \
+    the survivors' caches. Otherwise create a new cluster and restore it from a backup.";
 const RECOVER_PARTITIONS: &str = "Only if the missing replicas are permanently lost: preview a recovery, then repeat it without --dry-run.";
 const NO_LEASE: &str = "The catalog has a leader, but most seed nodes are down, so node leases expire. Bring them back. \
     If a surviving node was being drained, resume it and join a new node.";
@@ -38,6 +38,11 @@ fn step(advice: &str, command: impl Into<Option<String>>) -> NextStep {
 fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./,".contains(letter);
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+pub(super) fn for_removed_node() -> NextStep {
+    let advice = "This node was removed, and the cluster continues without it. Ask one of its current nodes.";
+    step(advice, "outlast explain OL-5017".to_owned())
 }
 
 pub(super) fn next_steps(

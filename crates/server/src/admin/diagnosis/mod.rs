@@ -77,7 +77,10 @@ pub async fn status(node: &Node) -> RecoveryStatus {
             state(&survey, &groups, open)
         },
         nodes_down: layout.absent.nodes.keys().map(|id| node_name(layout, *id)).collect(),
-        next: advice::next_steps(&survey, &leaderless, open, &node.config().node.data_dir),
+        next: match node.gateway().is_removed() {
+            true => vec![advice::for_removed_node()],
+            false => advice::next_steps(&survey, &leaderless, open, &node.config().node.data_dir),
+        },
         partitions,
         recoveries: recoveries.map(|jobs| jobs.iter().map(open_recovery).collect()),
     }
