@@ -26,6 +26,7 @@ use super::files::{DataDir, failed};
 use crate::doctor::OverlayDisk;
 use crate::node::cluster::catalog_cache::{CREDENTIALS_FILE, CacheFile, LAYOUT_FILE};
 use crate::node::cluster::lineages;
+use crate::node::cluster::seal_files::SealFiles;
 use crate::node::{meet_damage, tables_file, take_replaced};
 use crate::observe::codes;
 use crate::partition::evidence;
@@ -250,6 +251,9 @@ fn read_replica(
         evidence.set_condition(if has_log { Condition::RowsDamaged } else { Condition::Unusable });
         evidence.damage = damage;
     }
+    let seal =
+        SealFiles { disk: Arc::clone(dir.disk), table: path.clone(), directory: dir.path.join("quarantine") };
+    evidence.sealed |= seal.is_sealed().map_err(failed("read", &seal.directory))?;
     let (lease, catalog) = match hub == CATALOG {
         true => (None, CatalogCopy::new(rows, entries)),
         false => (latest_lease(dir.disk, &path, &entries), CatalogCopy::default()),

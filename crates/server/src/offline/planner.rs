@@ -250,7 +250,7 @@ impl Planner<'_> {
             match self.request.accept_single_copy {
                 true => "recovered partitions accept writes on a single copy until they are replicated again",
                 false => {
-                    "recovered partitions stay frozen until they have their minimum of replicas: join new nodes, or plan with --accept-single-copy"
+                    "recovered partitions stay frozen until they have their minimum of replicas, which usually takes three nodes: join new ones, or plan with --accept-single-copy"
                 }
             },
         );
