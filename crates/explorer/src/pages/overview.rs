@@ -111,6 +111,7 @@ fn reachable(nodes: &[api::ClusterNode]) -> Markup {
 fn health_panel(ctx: &Context<'_>, status: &Result<NodeStatus>, health: &Result<ClusterHealth>) -> Markup {
     let warnings = status.as_ref().map_or(&[][..], |it| &it.warnings[..]);
     html! {
+        (warnings_by_advice(warnings))
         @match health {
             Ok(health) if health.health == HealthState::Ok && status.is_ok() && warnings.is_empty() => {
                 (view::notice(Tone::Good, "Every node responds and every partition has a leader", ""))
@@ -118,7 +119,6 @@ fn health_panel(ctx: &Context<'_>, status: &Result<NodeStatus>, health: &Result<
             Ok(health) => { (topology::findings(ctx, health, "")) }
             Err(problem) => { (view::problem(problem)) }
         }
-        (warnings_by_advice(warnings))
         @match status {
             Ok(status) => { @for notice in &status.notices { (view::warning(Tone::Neutral, notice)) } }
             Err(problem) => { (view::problem(problem)) }

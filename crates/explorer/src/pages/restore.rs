@@ -63,8 +63,13 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
 
 fn confirmation(ctx: &Context<'_>, plan: &RestorePlan) -> Markup {
     html! {
-        @for warning in &plan.warnings { div.notice.warning { p { (view::prose(&sentence(warning))) } } }
         @for hub in &plan.hubs { (preview(hub)) }
+        @if !plan.warnings.is_empty() {
+            div.notice.warning {
+                strong { "Before you restore" }
+                ul { @for warning in &plan.warnings { li { (view::prose(&sentence(warning))) } } }
+            }
+        }
         form.card.stack method="post" action="./task" {
             (view::hidden(&ctx.params))
             @for it in &plan.hubs {
