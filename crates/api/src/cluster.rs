@@ -215,7 +215,7 @@ pub struct DomainImpact {
     pub stops_cluster: bool,
     /// Task hubs with a partition that loses its quorum.
     pub stopped_hubs: Vec<String>,
-    /// Task hubs with a partition that loses its last reachable voter other than a witness.
+    /// Task hubs with a partition that has data in the domain and on no reachable voter outside it.
     pub destroyed_hubs: Vec<String>,
 }
 

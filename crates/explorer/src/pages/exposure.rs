@@ -36,14 +36,17 @@ impl Exposure<'_> {
             return Effect { tone: Tone::Unknown, service: "Unknown".to_owned(), data: String::new() };
         };
         let stopped = self.plan.hubs.iter().filter(|hub| hub.losses == 0);
-        let stopped: Vec<&str> = stopped.map(|it| it.hub.as_deref().unwrap_or("catalog")).collect();
+        let stopped: Vec<&str> = stopped.filter_map(|it| it.hub.as_deref()).collect();
         let ownerless: Vec<&str> = self
             .hubs
             .iter()
             .filter(|hub| self.loses_owner(hub, impact))
             .map(|hub| hub.name.as_str())
             .collect();
-        let (tone, service) = if impact.stops_cluster {
+        let has_stopped = self.plan.hubs.iter().any(|it| it.hub.is_none() && it.losses == 0);
+        let (tone, service) = if has_stopped {
+            (Tone::Bad, "Already without quorum".to_owned())
+        } else if impact.stops_cluster {
             (Tone::Bad, "The whole cluster stops".to_owned())
         } else if !impact.stopped_hubs.is_empty() {
             (Tone::Bad, format!("Stops {}", impact.stopped_hubs.join(", ")))

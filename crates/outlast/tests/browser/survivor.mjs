@@ -6,7 +6,7 @@ import { openTab, run, setup } from "./browser.mjs";
 
 const PAGES = {
   recovery: ["Quorum is lost", "Nodes down: n2, n3", "outlast cluster recover", "Partition default/0"],
-  "./": ["This node is not serving", "1 of 3", "Already without quorum"],
+  "./": ["This node is not serving", "1 of 3", "Already without quorum", "fragile loses whole partitions"],
   map: ["The catalog is unavailable", /n2\s*Unreachable/, /n3\s*Unreachable/],
   "instances?name=order": ["Read from this node's replicas", "order-1"],
   "instance?id=order-1": ["Read from this node's replicas", "reserve", "box 7"],

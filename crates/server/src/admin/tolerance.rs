@@ -63,9 +63,9 @@ fn impact(
     stopped: &BTreeSet<HubId>,
 ) -> DomainImpact {
     let is_destroyed = |placement: &&PlacementView| {
-        let copies =
-            placement.replicas.iter().filter(|it| !it.is_witness() && !layout.absent.is_silent(it.node));
-        copies.clone().next().is_some() && copies.into_iter().all(|it| nodes.contains(&it.node))
+        let copies = || placement.replicas.iter().filter(|it| !it.is_witness()).map(|it| it.node);
+        copies().any(|node| nodes.contains(&node))
+            && copies().all(|node| nodes.contains(&node) || layout.absent.is_silent(node))
     };
     let names = |hubs: &BTreeSet<HubId>| hubs.iter().filter_map(|hub| hub_name(layout, *hub)).collect();
     DomainImpact {
