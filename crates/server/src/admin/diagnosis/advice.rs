@@ -172,7 +172,7 @@ mod tests {
 
     use engine::catalog::placement::Absence;
     use engine::id::NodeId;
-    use engine::recovery::{Evidence, Membership};
+    use engine::recovery::{Evidence, Membership, Position};
 
     use super::*;
     use crate::node::evidence::Collected;
@@ -188,6 +188,7 @@ mod tests {
             node: id,
             replica: id,
             lineage: 1,
+            last: Position { term: 1, index: 1 },
             condition: (*condition).into(),
             memberships: vec![Membership { voters: vec![1, 2, 3], ..Membership::default() }],
             ..Evidence::default()
