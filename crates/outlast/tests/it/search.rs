@@ -5,6 +5,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::cluster::Cluster;
+use crate::scratch::Scratch;
 use crate::server::Server;
 
 const USAGE: i32 = 2;
@@ -102,6 +103,16 @@ fn assert_bulk_actions(server: &Server) {
     assert!(server.ask(&["audit", "list"]).to_string().contains("name=mistake"));
 }
 
+fn assert_purge_needs_approval(server: &Server) {
+    let scratch = Scratch::new();
+    let file = scratch.join("cluster.toml").display().to_string();
+    std::fs::write(&file, "second_person = true").expect("the directory is writable");
+    let plan = server.ask(&["cluster", "apply", &file]);
+    server.ask(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().expect("a plan has an id")]);
+    let refusal = server.outlast(&words("purge --name invoice --yes")).failed_with(NOT_CONFIRMED);
+    assert!(refusal.contains("OL-2083"), "{refusal}");
+}
+
 #[test]
 fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
     let mut cluster = Cluster::of_three_with(&[]);
@@ -119,6 +130,7 @@ fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
         assert!(response.contains(expected), "{path}: {response}");
     }
     assert_bulk_actions(server);
+    assert_purge_needs_approval(server);
     await_count(server, "--local", 4);
     await_count(server, "--local --status running,failed", 3);
     drop(worker);
