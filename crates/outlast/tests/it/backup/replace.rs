@@ -71,7 +71,13 @@ fn work_and_webhooks_resume_after_a_freeze() {
     let acknowledged = orders.advance(6);
     run(&server, "hub freeze orders --yes");
     drop(orders);
-    let frozen = run(&server, "--hub orders instance list");
+    // `waiting_for` describes dispatch, which still notices that the worker has left.
+    let stored = || {
+        let mut listed = run(&server, "--hub orders instance list");
+        listed["instances"].as_array_mut().unwrap().iter_mut().for_each(|it| it["waiting_for"] = Value::Null);
+        listed
+    };
+    let frozen = stored();
     refused(&server, "--hub orders instance raise order-0 paid", "OL-6001");
     run(&server, &format!("backup enable orders --to {}", file_url(&scratch.join("store"))));
     create(&server, "orders");
@@ -79,7 +85,7 @@ fn work_and_webhooks_resume_after_a_freeze() {
         || server.metrics(),
         |all| all.iter().any(|it| it == r#"outlast_backup_rpo_seconds{hub="orders"} 0"#),
     );
-    assert_eq!(run(&server, "--hub orders instance list"), frozen);
+    assert_eq!(stored(), frozen);
 
     run(&server, "hub thaw orders --yes");
     Orders::finish(&server, "orders", acknowledged);
