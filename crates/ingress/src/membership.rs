@@ -249,7 +249,9 @@ fn where_others_are(
 /// Numbers are given in order and never twice: those up to the `last` that are missing are of nodes that are gone.
 fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
     let highest = nodes.keys().next_back().map_or(0, |node| node.0).max(last);
-    let given = (1..=highest).map(NodeId).chain(kept.nodes.keys().chain(&kept.gone).copied());
+    // Only an older release omits `last`. Otherwise a known node above it shows a rolled-back catalog, not a removal.
+    let known = kept.nodes.keys().filter(|_| last == 0);
+    let given = (1..=highest).map(NodeId).chain(known.chain(&kept.gone).copied());
     given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect()
 }
 
@@ -399,5 +401,10 @@ mod tests {
         };
         assert_eq!(gone(&kept, &nodes, 4), [NodeId(4)].into());
         assert!(gone(&kept, &nodes, 0).is_empty(), "an older catalog does not say");
+
+        let first = BTreeMap::from([(NodeId(1), "h:1".to_owned())]);
+        assert!(gone(&kept, &first, 1).is_empty(), "a catalog that predates node 2 has not removed it");
+        assert_eq!(gone(&kept, &first, 3), [NodeId(2)].into());
+        assert_eq!(gone(&kept, &first, 0), [NodeId(2)].into());
     }
 }
