@@ -46,12 +46,12 @@ super::codes! { AVAILABILITY_CODES
     }
     Error NOT_SERVING "OL-4009" "node stopped serving: it cannot reach a quorum of seed nodes" {
         "A node serves only while a quorum of seed nodes (the nodes that host the catalog) renews its node lease. This node has had no renewal for `serving.lease`: the seed nodes are down, or it is isolated."
-        "The node leads no partitions until it reaches a quorum, then resumes automatically. Requests wait 15 seconds (up to 45 if their deadline allows) and are then rejected without effect. Workers and clients are told to reconnect, so that a load balancer can reroute them. No acknowledged data is lost."
+        "The node leads no partitions until it reaches a quorum, then resumes automatically. Requests wait 15 seconds (up to 45 if their deadline allows) and are then rejected without effect; once quorum loss is declared, admin requests fail after 1 second. Workers and clients are told to reconnect, so that a load balancer can reroute them. No acknowledged data is lost."
         "Restore the seed nodes or the network. `outlast recovery status` on this node lists the unreachable nodes, and what to do if they are permanently lost."
     }
     Error HISTORY_OVER "OL-4010" "replica belongs to a superseded lineage" {
         "The replica was declared lost and its partition started a new lineage without it, but the replica has returned. The log line names the partition."
-        "The replica is closed and its files are untouched. Data that only this replica had is not in the new lineage."
+        "The replica is closed, and a recovery moves its files to `DATA_DIR/quarantine`. Data that only this replica had is not in the new lineage."
         "Keep the data directory until you are sure that you need nothing from it."
     }
     Error WITNESS_FULL "OL-4011" "witness log is full" {

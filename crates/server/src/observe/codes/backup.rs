@@ -2,9 +2,9 @@
 
 super::codes! { BACKUP_CODES
     Error HUB_FROZEN "OL-6001" "task hub is frozen" {
-        "The hub was frozen by an operator, was just restored, is being replaced, or was taken over by a restored cluster."
+        "The hub was frozen by an operator, was just restored or recovered, is being replaced, or was taken over by a restored cluster."
         "Nothing was changed. Reads work. Writes are refused, and no work, timers, schedules or webhooks run."
-        "Retry later. `outlast backup status HUB` shows the reason, and `outlast hub thaw HUB` resumes the hub."
+        "Retry later. `outlast backup status HUB` shows the reason, and `outlast hub thaw HUB` resumes the hub. After a recovery, use `outlast recovery decide`."
     }
     Error BACKUP_URL_INVALID "OL-6002" "backup location is invalid" {
         "The URL, or the node's settings for that kind of store, cannot be used."
