@@ -271,7 +271,7 @@ impl Situation<'_> {
         let warnings = [
             Some("Recovery cannot be undone. If the lost nodes can return with their data, wait for them.".to_owned()),
             (job.loss() != Loss::Impossible).then(|| {
-                format!("The partitions stay frozen until you run `outlast recovery decide {name} keep|restore`.")
+                format!("The partitions stay frozen until you run `outlast recovery decide {name} <keep|restore>`.")
             }),
             (!dead.is_empty()).then(|| {
                 format!("You attest that {dead} can never run again. They are removed, with any writes queued on them.")

@@ -110,7 +110,7 @@ fn next_step(job: &RecoveryJob, is_blocked: bool) -> Option<String> {
         RecoveryStage::AwaitingDecision if job.decision.is_some() => {
             Some(format!("outlast recovery decide {name} restore"))
         }
-        RecoveryStage::AwaitingDecision => Some(format!("outlast recovery decide {name} keep|restore")),
+        RecoveryStage::AwaitingDecision => Some(format!("outlast recovery decide {name} <keep|restore>")),
         RecoveryStage::Replicating => Some(format!(
             "if `outlast cluster plan` cannot place more replicas, add nodes or run: outlast recovery decide {name} keep --accept-single-copy"
         )),

@@ -72,7 +72,7 @@ fn of_job(job: &RecoveryJob) -> (&'static codes::Code, String) {
             format!("recovery {id} of hub {hub} is at stage {stage}{cause}"),
         );
     }
-    let next = format!("outlast recovery decide {hub} keep|restore");
+    let next = format!("outlast recovery decide {hub} <keep|restore>");
     (
         &codes::DATA_LOSS_UNDECIDED,
         format!("data loss is {} after recovery {id}{cause}; frozen until `{next}`", job.loss()),
