@@ -59,7 +59,7 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     assert!(said.contains(&name) && said.contains("outlast doctor"), "{said}");
     let advice = Program::start(outlast().args(["doctor", "--data"]).arg(&data)).failed_with(NOT_PASSED);
     assert!(advice.contains(&name) && advice.contains("position"), "{advice}");
-    assert!(advice.contains("restore the directory from a backup"), "{advice}");
+    assert!(advice.contains("outlast cluster restore"), "{advice}");
     // Looking changes nothing: the bit flipped back, all is well.
     flip(&segment, used / 2);
     Server::start(&data).ask(&["status"]);

@@ -46,7 +46,7 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     is_refused("hub create default --required-domain /us", r#""n1" is outside the required domains"#);
     is_refused("hub create default --replicas 5 --replicas-min 5", "cannot be placed");
     let said = cluster.ask_in_vain(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
-    assert!(said.contains("has to be 1 to its 3 replicas"), "{said}");
+    assert!(said.contains("must be 1 to its 3 replicas"), "{said}");
     ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
     // It is refused for another reason while its leader is slow to say who votes.
@@ -87,7 +87,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     is_on(&cluster, [1, 2, 3], 2);
 
     assert!(why_not("hub replicate default --replicas 1", 1).contains("would tolerate fewer failures"));
-    assert!(why_not("hub replicate default --survive region", 1).contains("/eu takes 3 of 3"));
+    assert!(why_not("hub replicate default --survive region", 1).contains("/eu would lose 3 of 3"));
     assert!(why_not("hub replicate default --replicas 5 --replicas-min 4", 1).contains("4 replicas need"));
     assert!(why_not("hub replicate default --replicas-min 4", 2).contains("1 to its 3 replicas"));
 

@@ -66,7 +66,7 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
     cluster.ask(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
     let handover = ["lease", "handover", "default", "--to", "south"];
     let refused = cluster.ask_in_vain(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
-    assert!(refused.contains("no worker at site \"south\" takes"), "{refused}");
+    assert!(refused.contains("no worker at site \"south\" handles"), "{refused}");
     assert!(cluster.ask_in_vain(2, &handover, 1).contains("OL-2065"));
     for (from, to) in [("west", "east"), ("east", "west")] {
         let dry = could_go(&cluster, to);
