@@ -317,7 +317,7 @@ def entities_are_found(server):
 def what_cannot_be_is_refused(server):
     signal = lambda id, name="op": server.client._stub.SignalEntity(pb.SignalEntityRequest(instanceId=id, name=name))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("nobody"))
-    refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@" + "x" * 98))
+    refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@" + "x" * 998))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@b", ""))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: server.client.signal_entity(
         entity("counter"), "add", input="x" * (10 << 20)))
