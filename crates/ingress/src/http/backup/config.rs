@@ -102,12 +102,12 @@ fn setting_of(view: &HubView) -> Option<SetBackup> {
 
 fn command(hub: &str, spec: &BackupSpec, current: Option<&SetBackup>) -> Result<SetBackup, Problem> {
     let disable = SetBackup { hub: hub.to_owned(), ..SetBackup::default() };
-    if spec.to.is_empty() {
-        return Ok(disable);
-    }
     let keep_days = spec.keep_days.or(current.and_then(location).map(|it| it.keep_days)).unwrap_or(KEEP_DAYS);
     if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
         return Err(Problem::new(&codes::BODY_INVALID, format!("keep_days must be 1 to {KEEP_DAYS_MAX}")));
+    }
+    if spec.to.is_empty() {
+        return Ok(disable);
     }
     Ok(SetBackup { url: spec.to.parse::<Location>()?.url().to_owned(), keep_days, ..disable })
 }

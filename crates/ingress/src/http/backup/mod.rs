@@ -65,6 +65,10 @@ fn selector(app: &App, hub: &str, source: &BackupSource) -> Result<Selector, Pro
     if names_location(source) {
         app.allow(Action::Recover, Resource::Node)?;
     }
+    // A restore of several hubs fills in the names afterwards.
+    if !hub.is_empty() && !engine::catalog::is_hub_name(hub) {
+        return Err(server::node::HubError::InvalidName(hub.to_owned()).into());
+    }
     let at = restore_time(source.at.as_deref(), app.backend.wall())?;
     Ok(Selector { hub: hub.to_owned(), from: source.from.clone(), archive: source.archive.clone(), at })
 }
