@@ -128,7 +128,10 @@ fn an_edition_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: 
     crate::log::note_edition(&**disk, dir, 5).expect("it can be written");
     drop(open(disk, dir));
     assert_eq!(noted(5).ok(), Some(5), "opening leaves it");
-    assert!(matches!(noted(4), Err(Error::Format { found, .. }) if found == "edition 5"), "it is named");
+    assert!(
+        matches!(noted(4), Err(Error::Format { found, .. }) if found == "cluster version 5"),
+        "it is named"
+    );
 }
 
 fn a_directory_of_another_version_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {

@@ -108,7 +108,7 @@ fn a_file_that_is_put_in_the_place_of_another_is_refused() {
     run(&disk, 3);
     disk.rename(Path::new(PATH), other).unwrap();
     let refused = Tables::open(Arc::new(disk), other, Options::default()).unwrap_err();
-    assert!(refused.is_damage() && refused.to_string().contains("the rows of 1,"), "{refused}");
+    assert!(refused.is_damage() && refused.to_string().ends_with("the rows of 1"), "{refused}");
 }
 
 #[test]
