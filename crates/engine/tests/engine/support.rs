@@ -122,7 +122,16 @@ impl Machine {
             });
         }
         let entry = Entry { at: self.at.into(), edition: self.edition, command };
-        let effects = partition::apply(&mut self.rows, self.id, &entry);
+        let effects = loop {
+            match partition::try_apply(&mut self.rows, self.id, &entry) {
+                Ok(effects) => break effects,
+                Err(needs) => {
+                    // `needs` answers for the current edition, and an older one may read other rows.
+                    assert!(self.edition < engine::catalog::EDITION, "{needs:?} were not announced");
+                    self.load(&needs);
+                }
+            }
+        };
         self.log.push((self.id, entry));
         let writes = self.rows.take_writes();
         for (key, value) in &writes {
