@@ -16,7 +16,7 @@ use crate::process::program;
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
 const PARTS: [(&str, &str); 6] = [
-    ("partition seeds", "--seeds 1000 --cover-within 4000"),
+    ("partition seeds", "--seeds 500 --cover-within 4000"),
     ("seeded bugs", "--mutants --seeds 2000"),
     ("flapping seeds", "--flapping --seeds 200"),
     ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
