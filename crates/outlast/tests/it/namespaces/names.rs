@@ -9,6 +9,7 @@ use super::{PEERS, bad_weather};
 use crate::cluster::{Cluster, Reached};
 use crate::program::Program;
 use crate::scratch::Scratch;
+use crate::until::until_it_is;
 
 #[test]
 fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
@@ -33,11 +34,24 @@ fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
     write("resolv.conf", &format!("nameserver {dead}\nsearch .\noptions timeout:3 attempts:1\n"));
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.start_again(node));
+    (0..3).for_each(|node| wait_for_sessions(&mut cluster, node));
     cluster.has_leaders();
 
-    // This one finds nobody, and is found where it was.
-    write("hosts", "");
-    cluster.kill(0);
-    cluster.start_again(0);
-    cluster.has_leaders();
+    // The first node cannot resolve its peers, so they must dial it. First they resolve its name, which an inbound
+    // session has not required so far. Then the name is gone too, and they use the cached address.
+    for hosts in [format!("{} n0.test\n", Wires::address(0)), String::new()] {
+        write("hosts", &hosts);
+        cluster.kill(0);
+        cluster.start_again(0);
+        wait_for_sessions(&mut cluster, 0);
+        cluster.has_leaders();
+    }
+}
+
+/// Waits until a node has connected to both peers since it started.
+fn wait_for_sessions(cluster: &mut Cluster, node: usize) {
+    for peer in (0..3).filter(|peer| *peer != node) {
+        let line = format!(r#""msg":"peer session established","name":"n{}""#, peer + 1);
+        until_it_is(|| cluster.nodes[node].log(), |log| log.contains(&line));
+    }
 }
