@@ -1,7 +1,7 @@
 //! The sections of `cargo xtask test`, cheapest first.
 //!
-//! Unit tests and samples use the `dev` profile; the simulator, demo and black-box tests use `ci`. Both builds contain
-//! the seeded bugs, switched off, so that no crate is compiled a third time. Neither is meant for production.
+//! All sections share one build of the `ci` profile. It contains the seeded bugs, switched off, and is not meant for
+//! production.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -52,6 +52,8 @@ pub(super) const SECTIONS: &[Section] = &[
     FORMAT,
     PYTHON,
     JAVASCRIPT,
+    Section { name: "tools", about: "installs SDKs, emulators and a browser", run: Run::InTurn(tools) },
+    Section { name: "build", about: "the server, simulator and samples", run: Run::InTurn(build) },
     CLIPPY,
     Section { name: "unit", about: "unit, integration and documentation tests", run: Run::InTurn(unit) },
     Section {
@@ -59,7 +61,6 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "Prometheus reads the alert rules, and they fire",
         run: Run::InTurn(alerts::run),
     },
-    Section { name: "build", about: "the server that the next four run", run: Run::InTurn(build) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
@@ -89,16 +90,13 @@ pub(super) const SECTIONS: &[Section] = &[
 
 /// A section that hangs is ended after this, far over what it needs on two busy cores.
 pub(super) const LIMIT: Duration = Duration::from_secs(45 * 60);
-/// Always both packages: for other features cargo builds all dependencies again.
-const PROGRAMS: &[&str] = &[
-    "build",
+/// The arguments of every build. With other packages or features, cargo would compile the dependencies again.
+pub(super) const TESTED: &[&str] = &[
     "--profile=ci",
-    "--package=outlast",
-    "--package=outlast-sim",
+    "--workspace",
     "--features=outlast-sim/mutants",
+    r#"--config=build.rustc-workspace-wrapper="crates/xtask/rustc.sh""#,
 ];
-/// The same for tests, and for the samples that they run.
-pub(super) const TESTED: &[&str] = &["--workspace", "--features", "outlast-sim/mutants"];
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
     let (held, broken) = tidy::check()?;
@@ -115,7 +113,7 @@ fn format(tally: &mut Tally) -> Result<()> {
 fn clippy(tally: &mut Tally) -> Result<()> {
     // The black-box tests are not among all targets, since `cargo test` leaves them out.
     for targets in [&["--workspace", "--all-targets"][..], &["--workspace", "--test", "it"]] {
-        let run = cargo(&["clippy"]).args(targets).args(&["--", "-D", "warnings"]);
+        let run = cargo(&["clippy", "--profile=ci"]).args(targets).args(&["--", "-D", "warnings"]);
         tally.check(&format!("clippy {}", targets.join(" ")), run.succeed());
     }
     Ok(())
@@ -126,8 +124,16 @@ fn unit(tally: &mut Tally) -> Result<()> {
 }
 
 fn quick_unit(tally: &mut Tally) -> Result<()> {
-    let tests = cargo(&["test", "--lib", "--bins"]).args(TESTED);
+    let tests = cargo(&["test", "--lib", "--bins", "--workspace", "--features=outlast-sim/mutants"]);
     tally.harness(tests.args(&["--", "--skip=node::cluster::tests::", "--skip=node_tests::"]), LIMIT)
+}
+
+/// The sections that use them would install them too, but here the downloads overlap the background build.
+fn tools(tally: &mut Tally) -> Result<()> {
+    let sdks = sdks::install()?;
+    tally.check("object stores", sdks::install_stores(&sdks).map(drop));
+    tally.check("Chromium", sdks::chromium().map(drop));
+    Ok(())
 }
 
 fn build(tally: &mut Tally) -> Result<()> {
@@ -135,10 +141,11 @@ fn build(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-/// Builds one of the two programs if need be, and says where it is.
-pub(super) fn built(binary: &str) -> Result<PathBuf> {
-    cargo(PROGRAMS).args(&["--bin", binary]).succeed().with_context(|| format!("build {binary}"))?;
-    in_target(&format!("ci/{binary}"))
+/// Builds all programs if need be, and returns the path of one, or of the `examples` directory.
+pub(super) fn built(name: &str) -> Result<PathBuf> {
+    let build = cargo(&["build", "--bins", "--examples", "--test", "it"]).args(TESTED);
+    build.succeed().with_context(|| format!("build {name}"))?;
+    in_target(&format!("ci/{name}"))
 }
 
 fn demo(tally: &mut Tally) -> Result<()> {
@@ -152,7 +159,7 @@ fn demo(tally: &mut Tally) -> Result<()> {
 
 fn black_box(tally: &mut Tally) -> Result<()> {
     let server = built("outlast")?;
-    let examples = examples()?;
+    let examples = built("examples")?;
     let sdks = sdks::install()?;
     let tests = ["--test-threads", "4", "--skip", "namespaces::", "--skip", "upgrade::"];
     let run = sdks::black_box(&sdks, &server, (&[], &tests))
@@ -162,15 +169,9 @@ fn black_box(tally: &mut Tally) -> Result<()> {
     tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
 }
 
-/// Builds the samples and the benchmarks if need be, and says where they are.
-fn examples() -> Result<PathBuf> {
-    cargo(&["build", "--examples"]).args(TESTED).succeed().context("build the samples")?;
-    in_target("debug/examples")
-}
-
 /// The other benchmarks count what has come together in time, or take minutes: `cargo xtask bench` runs those.
 fn counts(tally: &mut Tally) -> Result<()> {
-    let (server, bench) = (built("outlast")?, examples()?.join("bench"));
+    let (server, bench) = (built("outlast")?, built("examples")?.join("bench"));
     for name in ["event", "payloads", "long"] {
         let run = program(&bench).args(&[name]).env("OUTLAST_BIN", &server);
         tally.check(&format!("bench {name}"), finished(run));
