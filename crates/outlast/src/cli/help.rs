@@ -13,7 +13,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Operate a cluster", &["cluster", "node", "partition", "lease", "upgrade", "backup", "recovery"]),
     ("Control access", &["credential", "approval", "audit"]),
     ("Diagnose problems", &["status", "health", "explain", "config", "doctor"]),
-    ("Set up a shell", &["completions"]),
+    ("Set up a shell", &["completions", "man"]),
 ];
 
 /// Each example appears in the help of the command that it runs, and of that command's parents.
@@ -88,10 +88,11 @@ const EXAMPLES: &[&str] = &[
     "outlast config show --config outlast.toml --origin",
     "outlast doctor --data /var/lib/outlast",
     "outlast completions bash",
+    "outlast man /usr/local/share/man/man1",
 ];
 
 /// The full command tree, as the user sees it.
-pub(super) fn command() -> Command {
+pub(crate) fn command() -> Command {
     let root = Cli::command().mut_subcommands(|command| with_examples(command, "outlast"));
     let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();

@@ -3,7 +3,7 @@
 //! Each command's own arguments are defined with the command. `help` adds grouping and examples.
 
 pub(crate) mod duration;
-mod help;
+pub(crate) mod help;
 #[cfg(test)]
 mod reference;
 
@@ -17,7 +17,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::{
     backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
-    lease, node, partition, recovery, schedule, serve, status, upgrade,
+    lease, man, node, partition, recovery, schedule, serve, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -179,6 +179,8 @@ pub(crate) enum Command {
     Doctor(doctor::Doctor),
     /// Print a shell completion script
     Completions(completions::Completions),
+    /// Write man pages
+    Man(man::Man),
 }
 
 #[cfg(test)]

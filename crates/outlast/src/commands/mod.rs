@@ -22,6 +22,7 @@ pub(crate) mod hub;
 pub(crate) mod instance;
 pub(crate) mod lease;
 mod limit;
+pub(crate) mod man;
 pub(crate) mod node;
 mod pages;
 pub(crate) mod partition;
@@ -70,6 +71,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Config(config) => config.run(global),
         Command::Doctor(doctor) => doctor.run(global),
         Command::Completions(completions) => completions.run(),
+        Command::Man(man) => man.run(),
     }
 }
 
@@ -82,6 +84,7 @@ fn works_here(command: &Command) -> bool {
             | Command::Serve(_)
             | Command::Demo(_)
             | Command::Doctor(_)
+            | Command::Man(_)
             | Command::Cluster(Init(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_) | Recover(_))
     )
 }

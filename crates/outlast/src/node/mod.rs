@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use ingress::serve::Server;
 use platform::real::Allocator;
+use sd_notify::NotifyState;
 use server::config::Loaded;
 use server::node::Platform;
 use server::observe::log::{self, Output};
@@ -73,6 +74,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     if !is_quiet {
         welcome(&endpoints, data);
     }
+    notify_systemd(NotifyState::Ready);
     let bug = tokio::select! {
         biased;
         () = told(&mut interrupt, &mut terminate) => None,
@@ -87,6 +89,13 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
         () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
     bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
+}
+
+/// Does nothing unless the service manager has set `NOTIFY_SOCKET`.
+fn notify_systemd(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        say(format!("cannot notify systemd: {error}"));
+    }
 }
 
 /// Waits for SIGINT or SIGTERM.
