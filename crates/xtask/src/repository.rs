@@ -16,13 +16,13 @@ pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |set| root().join(set))
 }
 
-/// Every file of the repository, as a path relative to its root, sorted.
+/// Every regular file of the repository, as a path relative to its root, sorted.
 pub(crate) fn files() -> Result<Vec<String>> {
     let listed =
         program("git").args(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).output()?;
     let mut files: Vec<String> = listed
         .split('\0')
-        .filter(|path| !path.is_empty() && root().join(path).is_file())
+        .filter(|path| !path.is_empty() && root().join(path).symlink_metadata().is_ok_and(|file| file.is_file()))
         .map(String::from)
         .collect();
     files.sort();

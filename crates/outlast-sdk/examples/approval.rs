@@ -1,0 +1,1 @@
+../../../samples/approval/approval.rs

@@ -1,0 +1,1 @@
+../../../samples/counter/counter.rs

@@ -1,0 +1,1 @@
+../../../samples/fan_out/fan_out.rs

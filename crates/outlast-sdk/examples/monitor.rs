@@ -1,0 +1,1 @@
+../../../samples/monitor/monitor.rs

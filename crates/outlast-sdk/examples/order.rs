@@ -1,0 +1,1 @@
+../../../samples/order/order.rs

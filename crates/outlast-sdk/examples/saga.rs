@@ -1,0 +1,1 @@
+../../../samples/saga/saga.rs
