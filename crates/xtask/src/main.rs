@@ -7,6 +7,7 @@
 mod bench;
 mod dist;
 mod fix;
+mod package;
 mod process;
 mod repository;
 mod soak;
@@ -27,6 +28,8 @@ usage: cargo xtask <task>
                       upgrade --binary PATH starts from an existing binary
   bench [ARGS...]     run the benchmarks; bench --dist uses the dist build
   dist                build the release binary with profile-guided optimisation
+  package             build a tarball, a Debian package and a wheel; package --binary PATH uses an existing binary
+  install-test        install the last commit from Git and from each package, and run it; needs root
   sdk-api             print the public API of the Rust SDK";
 
 fn main() -> ExitCode {
@@ -44,6 +47,8 @@ fn main() -> ExitCode {
         "soak" => soak::run(&rest),
         "upgrade" => test::upgrade::run(&rest),
         "bench" => bench::run(&rest),
+        "package" => package::run(&rest),
+        "install-test" => package::install::run(&rest),
         "dist" => dist::run().map(|server| println!("{}", server.display())),
         _ => {
             eprintln!("{USAGE}");

@@ -22,7 +22,9 @@ pub(crate) fn files() -> Result<Vec<String>> {
         program("git").args(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).output()?;
     let mut files: Vec<String> = listed
         .split('\0')
-        .filter(|path| !path.is_empty() && root().join(path).symlink_metadata().is_ok_and(|file| file.is_file()))
+        .filter(|path| {
+            !path.is_empty() && root().join(path).symlink_metadata().is_ok_and(|file| file.is_file())
+        })
         .map(String::from)
         .collect();
     files.sort();

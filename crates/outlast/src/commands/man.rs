@@ -19,7 +19,9 @@ impl Man {
     pub(crate) fn run(self) -> Result<Exit, Failed> {
         std::fs::create_dir_all(&self.directory)
             .and_then(|()| clap_mangen::generate_to(help::command(), &self.directory))
-            .map_err(|error| Failed::local(format!("cannot write to {}: {error}", self.directory.display())))?;
+            .map_err(|error| {
+                Failed::local(format!("cannot write to {}: {error}", self.directory.display()))
+            })?;
         Ok(Exit::Done)
     }
 }

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+pub(crate) use sdks::python_packages;
 pub(crate) use sections::measure_sites;
 
 use sections::{QUICK, Run, SECTIONS, Section};

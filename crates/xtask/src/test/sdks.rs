@@ -69,7 +69,7 @@ pub(super) fn python() -> Result<PathBuf> {
 }
 
 /// Installs `requirements` into a virtual environment in the target directory, and returns its interpreter.
-pub(super) fn python_packages(name: &str, requirements: &str) -> Result<PathBuf> {
+pub(crate) fn python_packages(name: &str, requirements: &str) -> Result<PathBuf> {
     let (venv, wanted) = (in_target(name)?, root().join(requirements));
     if !installed(&venv, &wanted) {
         println!("installing {requirements} in {}", venv.display());

@@ -10,7 +10,7 @@ const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// How files may end. A new kind is added here, with a reviewer looking.
 const EXTENSIONS: &[&str] = &[
     "bin", "css", "go", "gz", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "png", "proto", "py",
-    "rs", "sh", "sum", "svg", "toml", "txt", "yaml", "yml",
+    "rs", "service", "sh", "sum", "svg", "toml", "txt", "yaml", "yml",
 ];
 const WITHOUT_EXTENSION: &[&str] = &[".gitignore", ".gitattributes", "LICENSE", ".ci/run"];
 
