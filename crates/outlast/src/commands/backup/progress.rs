@@ -3,11 +3,16 @@
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
+
 use crate::cli::Global;
 use crate::client::Client;
-use crate::failed::Failed;
+use crate::failed::{Exit, Failed};
 use crate::output::Document;
 
+pub(crate) const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long the server may be unavailable before a command stops waiting.
+const OUTAGE_MAX: Duration = Duration::from_secs(300);
 /// Shorter operations show no progress.
 const FIRST_AFTER: Duration = Duration::from_millis(900);
 /// The pause between lines when standard error is not a terminal.
@@ -45,6 +50,33 @@ impl Drop for ProgressLine<'_> {
         if self.is_drawn {
             let _closed = write!(stderr(), "{CLEAR_LINE}");
         }
+    }
+}
+
+/// Polls a job that is stored in the catalog, also through an outage, until `activity` has nothing more to show.
+pub(crate) async fn follow_job<T: DeserializeOwned>(
+    client: &Client,
+    request: impl Fn() -> api::Request<T>,
+    mut activity: impl FnMut(&T) -> Option<String>,
+    global: &Global,
+) -> Result<Document<T>, Failed> {
+    let (mut line, mut answered) = (ProgressLine::new(global), Instant::now());
+    loop {
+        match client.send(request()).await {
+            Ok(job) => {
+                let Some(doing) = activity(&job) else { return Ok(job) };
+                line.show(&doing);
+                answered = Instant::now();
+            }
+            Err(failed)
+                if matches!(failed.exit(), Exit::Unavailable | Exit::OutcomeUnknown)
+                    && answered.elapsed() < OUTAGE_MAX =>
+            {
+                line.show(&format!("waiting for the server: {}", failed.happened()));
+            }
+            Err(failed) => return Err(failed),
+        }
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 

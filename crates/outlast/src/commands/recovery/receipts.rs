@@ -1,19 +1,13 @@
 //! Lists, shows and follows recoveries. They are stored in the catalog, so waiting survives a restart of the node.
 
-use std::time::{Duration, Instant};
-
 use api::{AffectedMessages, MessageFate, RecoveredPartition, RecoveryStage};
 
 use crate::cli::Global;
 use crate::client::Client;
 use crate::commands::backup::is_table;
-use crate::commands::backup::progress::ProgressLine;
+use crate::commands::backup::progress::follow_job;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
-
-const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long the server may be unavailable before a command stops waiting.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
 const COLUMNS: &[Column<api::Recovery>] = &[
     column("RECOVERY", |it, _| cell::plain(&it.id)),
@@ -131,29 +125,15 @@ pub(super) async fn wait(
     id: u32,
     global: &Global,
 ) -> Result<Document<api::Recovery>, Failed> {
-    let (mut line, mut answered) = (ProgressLine::new(global), Instant::now());
-    loop {
-        match client.send(api::show_recovery_receipt(id)).await {
-            Ok(job) => {
-                let Some(doing) = activity(&job) else { return Ok(job) };
-                let notes = job.blocked.iter().chain(&job.next).map(cell::plain);
-                line.show(&Vec::from_iter([doing].into_iter().chain(notes)).join("; "));
-                answered = Instant::now();
-            }
-            Err(failed)
-                if matches!(failed.exit(), Exit::Unavailable | Exit::OutcomeUnknown)
-                    && answered.elapsed() < OUTAGE_MAX =>
-            {
-                line.show(&format!("waiting for the server: {}", failed.happened()));
-            }
-            Err(failed) => {
-                let failed =
-                    failed.after_change(format!("recovery {id} is recorded, and the cluster continues it"));
-                return Err(failed.next(format!("outlast recovery show {id}")));
-            }
-        }
-        tokio::time::sleep(POLL_EVERY).await;
-    }
+    let describe = |job: &api::Recovery| {
+        let notes = job.blocked.iter().chain(&job.next).map(cell::plain);
+        Some(Vec::from_iter([activity(job)?].into_iter().chain(notes)).join("; "))
+    };
+    follow_job(client, || api::show_recovery_receipt(id), describe, global).await.map_err(|failed| {
+        failed
+            .after_change(format!("recovery {id} is recorded, and the cluster continues it"))
+            .next(format!("outlast recovery show {id}"))
+    })
 }
 
 /// What the cluster is doing; `None` if it waits for nothing but the operator.

@@ -4,10 +4,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::jobs::POLL_EVERY;
 use crate::cli::{Global, duration};
 use crate::client::Client;
-use crate::commands::backup::progress::ProgressLine;
+use crate::commands::backup::progress::{POLL_EVERY, ProgressLine};
 use crate::commands::consent::Consent;
 use crate::commands::hint_dry_run;
 use crate::failed::{Exit, Failed};

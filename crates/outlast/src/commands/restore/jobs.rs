@@ -1,19 +1,13 @@
 //! Lists, follows and cancels restores. They are stored in the catalog, so waiting survives a restart of the node.
 
-use std::time::{Duration, Instant};
-
 use api::RestoreState;
 
 use crate::cli::Global;
 use crate::client::Client;
 use crate::commands::backup::is_table;
-use crate::commands::backup::progress::{ProgressLine, transferred};
+use crate::commands::backup::progress::{follow_job, transferred};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
-
-pub(super) const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long the server may be unavailable before a command stops waiting.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
 const COLUMNS: &[Column<api::Restore>] = &[
     column("RESTORE", |it, _| cell::plain(&it.id)),
@@ -51,33 +45,15 @@ pub(crate) async fn cancel(id: u32, global: &Global) -> Result<Exit, Failed> {
 }
 
 async fn wait(client: &Client, id: u32, global: &Global) -> Result<Document<api::Restore>, Failed> {
-    let (mut line, mut answered) = (ProgressLine::new(global), Instant::now());
-    loop {
-        match client.send(api::show_restore(id)).await {
-            Ok(job) if matches!(job.state, RestoreState::Done | RestoreState::Failed) => return Ok(job),
-            Ok(job) => {
-                answered = Instant::now();
-                line.show(&format!(
-                    "{} {}: {}",
-                    cell::plain(&job.state),
-                    job.hub,
-                    transferred(&job.progress)
-                ));
-            }
-            Err(failed)
-                if matches!(failed.exit(), Exit::Unavailable | Exit::OutcomeUnknown)
-                    && answered.elapsed() < OUTAGE_MAX =>
-            {
-                line.show(&format!("waiting for the server: {}", failed.happened()));
-            }
-            Err(failed) => {
-                return Err(failed
-                    .after_change(format!("restore {id} is recorded, and the cluster continues it"))
-                    .next(format!("outlast backup restores {id}")));
-            }
-        }
-        tokio::time::sleep(POLL_EVERY).await;
-    }
+    let describe = |job: &api::Restore| {
+        (!matches!(job.state, RestoreState::Done | RestoreState::Failed))
+            .then(|| format!("{} {}: {}", cell::plain(&job.state), job.hub, transferred(&job.progress)))
+    };
+    follow_job(client, || api::show_restore(id), describe, global).await.map_err(|failed| {
+        failed
+            .after_change(format!("restore {id} is recorded, and the cluster continues it"))
+            .next(format!("outlast backup restores {id}"))
+    })
 }
 
 /// Waits for all restores and prints their receipts. Fails with the recorded error of the first one that failed.
