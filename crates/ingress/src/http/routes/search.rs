@@ -8,10 +8,12 @@ use std::time::Duration;
 use api::{BulkAction, BulkFailure, BulkRequest, BulkResult, InstanceCount, InstanceQuery, Reason, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use engine::catalog::APPROVAL_SECONDS;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Resume, Rewind, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::InstanceView;
+use engine::time::Timestamp;
 use http::request::Parts;
 use server::admin::convert::{parse_time, time};
 use server::auth::{Action, Resource};
@@ -100,15 +102,12 @@ async fn act(
     let hub = app.node()?.known_hub(&hub).await?;
     // Only the first request is audited and approved, so a cursor is bound to the operation with the hub's key.
     let name = format!("{action} by {}: {dry_run} {} {filter:?}", app.caller()?.name(), operation.recursive);
-    let name = blake3::keyed_hash(&blake3::derive_key("outlast bulk cursor", hub.key()), name.as_bytes())
-        .to_string();
-    let position = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
-    // The cursor carries the cutoff of the first request.
-    let (now, after) = match position.as_deref().and_then(|position| position.split_once(' ')) {
-        Some((cutoff, after)) => (parse_time("cursor", cutoff)?, Some(after.to_owned())),
+    let signer = CursorSigner::new(hub.key(), &name);
+    let (started, after) = match cursor.map(|text| signer.read(&text)).transpose()? {
+        Some((started, after)) => (started, Some(after)),
         None => (app.backend.wall(), None),
     };
-    let cutoff = filter.created_before.map_or(now, |given| given.min(now));
+    let cutoff = filter.created_before.map_or(started, |given| given.min(started));
     let search = Filter { created_before: Some(cutoff), ..filter }.search(Some(action));
     let (is_first, from) = (after.is_none(), cursor::list_place(after, InstanceId::parse)?);
     let (result, next) = if dry_run {
@@ -122,8 +121,10 @@ async fn act(
             app.note(action.as_str(), hub.name(), detail).await?;
         }
         let page = lists::search(&hub, &search, Detail::Bare, from, limit).await?;
-        let matches = page.items.into_iter().map(|(_, view)| view).collect();
-        let result = operation.apply(&app, &hub, matches).await?;
+        let matches = page.items.into_iter().map(|(_, view)| view);
+        let matches =
+            matches.filter(|view| action != BulkAction::Purge || is_approved(view.completed, started));
+        let result = operation.apply(&app, &hub, matches.collect()).await?;
         if action == BulkAction::Purge && page.next.is_none() {
             let detail = format!("the matches created before {} were purged", time(cutoff));
             app.note("purged", hub.name(), detail).await.map_err(Problem::after_change)?;
@@ -131,8 +132,43 @@ async fn act(
         (result, page.next)
     };
     let created_before = time(cutoff);
-    let next = next.map(|it| cursor::write(&name, &format!("{created_before} {}", cursor::list_text(it))));
+    let next = next.map(|it| signer.write(started, &cursor::list_text(it)));
     Ok(JsonBody(BulkResult { schema: SCHEMA, created_before, next, ..result }))
+}
+
+/// A replayed cursor must not purge an instance that ended after the approval expired.
+fn is_approved(completed: Option<Timestamp>, started: Timestamp) -> bool {
+    completed.is_none_or(|at| at <= started.plus(Duration::from_secs(APPROVAL_SECONDS)))
+}
+
+/// Signs the start time and position of one bulk action, so that a caller cannot widen it.
+struct CursorSigner(blake3::Hash);
+
+impl CursorSigner {
+    fn new(hub_key: &[u8], action: &str) -> Self {
+        Self(blake3::keyed_hash(&blake3::derive_key("outlast bulk cursor", hub_key), action.as_bytes()))
+    }
+
+    fn write(&self, started: Timestamp, after: &str) -> String {
+        let position = format!("{} {after}", time(started));
+        format!("{}{}", self.sign(position.as_bytes()), hex::encode(position))
+    }
+
+    fn read(&self, cursor: &str) -> Result<(Timestamp, String), Problem> {
+        let invalid = || Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this action");
+        let bytes = hex::decode(cursor).unwrap_or_default();
+        let (_, position) = bytes
+            .split_first_chunk::<{ blake3::OUT_LEN }>()
+            .filter(|(signature, position)| self.sign(position) == **signature)
+            .ok_or_else(invalid)?;
+        let position = String::from_utf8_lossy(position);
+        let (started, after) = position.split_once(' ').ok_or_else(invalid)?;
+        Ok((parse_time("cursor", started)?, after.to_owned()))
+    }
+
+    fn sign(&self, position: &[u8]) -> blake3::Hash {
+        blake3::keyed_hash(self.0.as_bytes(), position)
+    }
 }
 
 /// A validated [`BulkRequest`].
@@ -216,5 +252,21 @@ impl Operation {
             }
         }
         Ok(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_cannot_extend_an_approved_purge() {
+        let started = parse_time("test", "2027-01-01T00:00:00Z").unwrap();
+        let signer = CursorSigner::new(b"key", "purge");
+        let cursor = signer.write(started, "3 order");
+        assert_eq!(signer.read(&cursor).unwrap(), (started, "3 order".to_owned()));
+        assert!(signer.read(&cursor.replace(&hex::encode("2027"), &hex::encode("2028"))).is_err());
+        assert!(is_approved(Some(started), started));
+        assert!(!is_approved(Some(started.plus(Duration::from_secs(APPROVAL_SECONDS + 1))), started));
     }
 }
