@@ -7,6 +7,7 @@
 //! - [`repair`]: replaces replicas that are corrupt or do not fit on the disk
 //! - [`placer`]: moves replicas between nodes; active on the catalog leader only
 //! - [`rollback`], [`edition`], [`replicas`]: the rules that the machines apply
+//! - [`stop_check`]: whether nodes can stop without breaking a quorum
 //! - [`layout`]: the catalog's contents as a node has read them
 
 pub mod edition;
@@ -18,6 +19,7 @@ pub mod reconciler;
 pub mod repair;
 pub mod replicas;
 pub mod rollback;
+pub mod stop_check;
 #[cfg(test)]
 mod tests;
 

@@ -37,6 +37,7 @@ pub mod seal_files;
 mod sealing;
 mod shutdown;
 pub mod snapshots;
+mod stop_check;
 #[cfg(test)]
 mod tests;
 mod upgrade;
