@@ -59,7 +59,7 @@ pub struct NewCredential {
     #[schema(min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9._-]+$")]
     pub name: String,
     /// Roles to grant.
-    #[schema(min_items = 1, max_items = 6)]
+    #[schema(min_items = 1, max_items = 7)]
     pub roles: Vec<RoleName>,
     /// Task hubs the roles apply to. Absent or empty means all hubs and cluster-wide operations.
     #[serde(default)]
@@ -109,6 +109,8 @@ pub enum RoleName {
     RecoveryAdmin,
     /// Manages credentials and reads the audit log.
     SecurityAdmin,
+    /// Manages hosted services, which run code on the nodes.
+    Deployer,
 }
 
 wire_names!(RoleName {
@@ -117,7 +119,8 @@ wire_names!(RoleName {
     Client: "client",
     Operator: "operator",
     RecoveryAdmin: "recovery-admin",
-    SecurityAdmin: "security-admin"
+    SecurityAdmin: "security-admin",
+    Deployer: "deployer"
 });
 
 /// A newly created credential.

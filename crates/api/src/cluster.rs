@@ -56,6 +56,9 @@ pub struct ClusterNode {
     /// Maximum number of replicas. Absent if unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<u32>,
+    /// The part of the capacity that is kept for failover. Absent if none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reserve: Option<u32>,
     /// Number of writes queued until their partitions have a leader. Absent if none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<u32>,
@@ -118,6 +121,17 @@ pub struct NodeCapacity {
     #[serde(default, deserialize_with = "whole_number")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub replicas: Option<u32>,
+    /// How many of those replicas new task hubs and load balancing leave free for failover. Capped at `replicas`.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub reserve: Option<u32>,
+}
+
+impl NodeCapacity {
+    /// The reserve that takes effect: none without a limit.
+    pub fn effective_reserve(self) -> u32 {
+        self.reserve.unwrap_or(0).min(self.replicas.unwrap_or(0))
+    }
 }
 
 /// Options for draining a node.

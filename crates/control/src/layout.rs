@@ -128,7 +128,9 @@ impl Layout {
         partitions: u32,
         wanted: &ReplicasWanted,
     ) -> Result<Vec<Placed>, NotPlaced> {
-        let (nodes, wish) = (&self.nodes, wanted.wish());
+        let unreserved = |node: &NodeView| NodeView { capacity: node.unreserved_capacity(), ..node.clone() };
+        let nodes: Vec<NodeView> = self.nodes.iter().map(unreserved).collect();
+        let (nodes, wish) = (&nodes, wanted.wish());
         if nodes.len() <= 1 && (wish.survive == Survive::Host || wish.one_domain_is_fine) {
             let other = nodes.iter().filter(|only| only.id != NodeId(1));
             return Ok(other
@@ -210,6 +212,7 @@ pub(crate) mod tests {
             joined: Timestamp::ZERO,
             witness: false,
             capacity: None,
+            reserve: 0,
         }
     }
 

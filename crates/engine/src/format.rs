@@ -99,6 +99,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::LEASE_CHANGE => is::<LeaseChange>(value),
         catalog::CREDENTIAL => is::<catalog::CredentialRow>(value),
         catalog::DEED => is::<catalog::AuditEventRow>(value),
+        catalog::SERVICE => is::<crate::catalog::services::Service>(value),
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),

@@ -32,7 +32,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs edition 3.
@@ -246,6 +246,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::SetPlacementPolicy(command) => {
             Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
         }
+        Command::ChangeService(command) => Some(command.audit_text()),
         Command::SetLimits(command) => Some(command.audit_text()),
         Command::SetRecoveryPolicy(it) => {
             Some(("set-recovery-policy".to_owned(), it.hub.clone(), it.policy.to_string()))
@@ -254,7 +255,9 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             Some(("set-replication".to_owned(), command.name.clone(), command.to_string()))
         }
         Command::SetNodeCapacity(command) => {
-            Some(("set-capacity".to_owned(), command.node.to_string(), listed(command.capacity.as_slice())))
+            let mut detail = listed(command.capacity.as_slice());
+            detail.extend((command.reserve > 0).then(|| format!(" reserve {}", command.reserve)));
+            Some(("set-capacity".to_owned(), command.node.to_string(), detail))
         }
         Command::MoveLease(command) => {
             let app = command.app.as_ref().map_or_else(String::new, |app| format!("/{app}"));
@@ -300,6 +303,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         // Receipt additions and edition raises are automatic, and plan steps are audited
         // individually. Health reports arrive every few seconds and affect only verdicts.
         Command::Audited(_)
+        | Command::AssignService(_)
         | Command::ReportHealth(_)
         | Command::WithdrawReport(_)
         | Command::RaiseFences(_)

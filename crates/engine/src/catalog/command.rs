@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141"
     )]
     pub command: Option<Command>,
 }
@@ -129,6 +129,12 @@ pub enum Command {
     /// Changes the limits on a hub's work.
     #[prost(message, tag = "130")]
     SetLimits(SetLimits),
+    /// Creates, changes or deletes a hosted service.
+    #[prost(message, tag = "140")]
+    ChangeService(super::services::ChangeService),
+    /// Sets the nodes that run a hosted service.
+    #[prost(message, tag = "141")]
+    AssignService(super::services::AssignService),
     /// Replaces a hub's recovery policy.
     #[prost(message, tag = "120")]
     SetRecoveryPolicy(super::recovery::SetRecoveryPolicy),

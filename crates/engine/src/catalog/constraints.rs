@@ -162,6 +162,9 @@ pub struct SetNodeCapacity {
     /// Replicas, the catalog's included; absent: any number.
     #[prost(uint32, optional, tag = "2")]
     pub capacity: Option<u32>,
+    /// See [`NodeView::reserve`]. From edition 5 on.
+    #[prost(uint32, tag = "140")]
+    pub reserve: u32,
 }
 
 impl State<'_> {
@@ -195,6 +198,7 @@ impl State<'_> {
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
         row.capacity = command.capacity;
+        row.reserve = command.reserve;
         self.tx.put(node_key(row.id), &row)?;
         Ok(Reply::Node(row.view()))
     }

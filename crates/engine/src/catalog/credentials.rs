@@ -35,6 +35,8 @@ pub enum Role {
     RecoveryAdmin = 5,
     /// Says who may come in, and sees who did what. Sees no instance.
     SecurityAdmin = 6,
+    /// Manages hosted services, and so runs code on the nodes. From edition 5 on.
+    Deployer = 7,
 }
 
 /// Creates a credential.

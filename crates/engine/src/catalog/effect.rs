@@ -236,9 +236,16 @@ pub struct NodeView {
     pub witness: bool,
     /// How many replicas it may hold; `None`: any number.
     pub capacity: Option<u32>,
+    /// The part of `capacity` that new hubs and load balancing leave free for failover.
+    pub reserve: u32,
 }
 
 impl NodeView {
+    /// Its capacity without the reserve.
+    pub fn unreserved_capacity(&self) -> Option<u32> {
+        self.capacity.map(|capacity| capacity.saturating_sub(self.reserve))
+    }
+
     /// Its spare capacity while it holds `held` replicas.
     pub fn room(&self, held: u32) -> u32 {
         self.capacity.unwrap_or(u32::MAX).saturating_sub(held)

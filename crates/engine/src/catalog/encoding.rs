@@ -105,6 +105,8 @@ pub struct WireNode {
     witness: bool,
     #[prost(uint32, optional, tag = "12")]
     capacity: Option<u32>,
+    #[prost(uint32, tag = "140")]
+    reserve: u32,
 }
 
 /// Where the replicas of one partition are to be.
@@ -234,6 +236,7 @@ impl From<&NodeView> for WireNode {
             joined: node.joined.into(),
             witness: node.witness,
             capacity: node.capacity,
+            reserve: node.reserve,
         }
     }
 }
@@ -254,6 +257,7 @@ impl WireNode {
             joined: self.joined.into(),
             witness: self.witness,
             capacity: self.capacity,
+            reserve: self.reserve,
         })
     }
 }

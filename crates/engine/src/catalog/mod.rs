@@ -26,6 +26,7 @@ pub mod refound;
 mod replicas;
 mod requests;
 pub(crate) mod rows;
+pub mod services;
 mod settings;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
@@ -180,6 +181,8 @@ impl State<'_> {
             Command::SetNodeState(command) => self.set_node_state(command),
             Command::RemoveNode(command) => self.remove_node(command.node),
             Command::PlaceReplicas(command) => self.place(command),
+            Command::ChangeService(command) => self.change_service(command),
+            Command::AssignService(command) => self.assign_service(command),
             Command::SetLimits(command) => self.set_limits(command),
             Command::SetRecoveryPolicy(command) => self.set_recovery_policy(command),
             Command::RaiseFences(command) => self.raise_fences(command),

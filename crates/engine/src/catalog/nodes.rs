@@ -155,6 +155,7 @@ impl State<'_> {
             incarnation: before.incarnation + 1,
             state: before.state,
             capacity: before.capacity,
+            reserve: before.reserve,
             joined: before.joined,
             ..said(command)
         };

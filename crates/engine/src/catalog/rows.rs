@@ -35,6 +35,7 @@ pub(crate) const REQUEST: u8 = 0xd4;
 pub(crate) const REQUEST_AGE: u8 = 0xd5;
 pub(crate) const RESTORE: u8 = 0xd6;
 pub(crate) const RECOVERY: u8 = 0xd7;
+pub(crate) const SERVICE: u8 = 0xd8;
 
 /// The catalog's own row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -191,6 +192,8 @@ pub(crate) struct NodeRow {
     pub(crate) witness: bool,
     #[prost(uint32, optional, tag = "13")]
     pub(crate) capacity: Option<u32>,
+    #[prost(uint32, tag = "140")]
+    pub(crate) reserve: u32,
 }
 
 impl Row for NodeRow {}
@@ -210,6 +213,7 @@ impl NodeRow {
             joined: self.joined.into(),
             witness: self.witness,
             capacity: self.capacity,
+            reserve: self.reserve,
         }
     }
 }

@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use super::backup::BACKUP_SINCE;
 use super::lease::FOLLOW_WORKERS_SINCE;
 use super::recovery::RECOVERY_SINCE;
+use super::services::SERVICES_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
 use crate::catalog::{
     AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
@@ -68,6 +69,9 @@ pub struct ClusterSettings {
     /// Counts changes of recovery jobs. Nodes read the jobs when it moves.
     #[prost(uint64, tag = "100")]
     pub recovery_version: u64,
+    /// Counts changes of hosted services. While it is 0, no node runs hosting tasks.
+    #[prost(uint64, tag = "140")]
+    pub services_version: u64,
 }
 
 /// Whether hubs and nodes are changed only by plans. Numbers are never reused.
@@ -135,6 +139,9 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::CreateHub(CreateHub { policy: Some(policy), .. })
         | Command::SetLeasePolicy(SetLeasePolicy { policy, .. })
             if policy.follow_workers.is_some() => FOLLOW_WORKERS_SINCE,
+        Command::ChangeService(_) | Command::AssignService(_) => SERVICES_SINCE,
+        Command::SetNodeCapacity(command) if command.reserve > 0 => SERVICES_SINCE,
+        Command::CreateCredential(command) if command.roles().any(|role| role == super::Role::Deployer) => SERVICES_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
         Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,
@@ -187,6 +194,7 @@ pub(super) fn is_planned(command: &Command) -> bool {
             | Command::SetPlacementPolicy(_)
             | Command::SetReplication(_)
             | Command::SetNodeCapacity(_)
+            | Command::ChangeService(_)
             | Command::SetBackup(_)
             | Command::BeginRestore(_)
             | Command::SetClusterSettings(_)

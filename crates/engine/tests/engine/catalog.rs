@@ -238,6 +238,7 @@ impl<'a> Line<'a> {
             "capacity" => Command::SetNodeCapacity(SetNodeCapacity {
                 node: name.parse().unwrap(),
                 capacity: self.word(2).parse().ok(),
+                reserve: self.value("reserve").parse().unwrap_or(0),
             }),
             "report" => Command::ReportHealth(health::Report {
                 about: self.about(),

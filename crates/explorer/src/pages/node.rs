@@ -36,6 +36,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                 @if let Some(at) = &node.unresponsive_since { (fact("Last reachable", &relative(at, ctx.now))) }
                 @if let Some(at) = &node.replaced_at { (fact("Replacement starts", &relative(at, ctx.now))) }
                 @if let Some(limit) = node.capacity { (fact("Replica limit", &limit)) }
+                @if let Some(reserve) = node.reserve { (fact("Reserved for failover", &reserve)) }
                 @if let Some(queued) = node.queued { (fact("Queued writes", &queued)) }
                 @for (name, value) in &node.labels { (fact(name, value)) }
             }

@@ -228,6 +228,7 @@ fn role(name: RoleName) -> Role {
         RoleName::Operator => Role::Operator,
         RoleName::RecoveryAdmin => Role::RecoveryAdmin,
         RoleName::SecurityAdmin => Role::SecurityAdmin,
+        RoleName::Deployer => Role::Deployer,
     }
 }
 

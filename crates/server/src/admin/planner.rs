@@ -68,8 +68,10 @@ pub async fn plan<C: PlanContext>(
     let (mut after, mut of_nodes, mut steps) = (layout.clone(), Vec::new(), Vec::new());
     for (name, node) in &wanted.nodes {
         let (known, Some(capacity)) = (find_node(layout, name)?, node.capacity) else { continue };
-        of_nodes.extend(plan_capacity(known, capacity.replicas));
-        after.nodes.iter_mut().filter(|it| it.id == known.id).for_each(|it| it.capacity = capacity.replicas);
+        of_nodes.extend(plan_capacity(known, capacity.replicas, capacity.effective_reserve()));
+        for node in after.nodes.iter_mut().filter(|it| it.id == known.id) {
+            (node.capacity, node.reserve) = (capacity.replicas, capacity.effective_reserve());
+        }
     }
     let mut states = Vec::new();
     for (name, node) in &wanted.nodes {
@@ -292,11 +294,13 @@ fn describe_lease(wanted: &LeaseSpec) -> String {
     specified.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }
 
-fn plan_capacity(node: &NodeView, capacity: Option<u32>) -> Option<Step> {
-    let detail =
+fn plan_capacity(node: &NodeView, capacity: Option<u32>, reserve: u32) -> Option<Step> {
+    let mut detail =
         capacity.map_or_else(|| "any number of replicas".to_owned(), |count| format!("{count} replicas"));
-    let set = Command::SetNodeCapacity(SetNodeCapacity { node: node.id.0, capacity });
-    (node.capacity != capacity).then(|| step(("set-capacity", &node.name), detail, None, set))
+    detail.extend((reserve > 0).then(|| format!(", {reserve} reserved for failover")));
+    let set = Command::SetNodeCapacity(SetNodeCapacity { node: node.id.0, capacity, reserve });
+    ((node.capacity, node.reserve) != (capacity, reserve))
+        .then(|| step(("set-capacity", &node.name), detail, None, set))
 }
 
 /// The node state and the verb of the step that sets it.

@@ -59,6 +59,8 @@ pub enum Action {
     Recover,
     /// Say who may come in, and see who did what.
     Secure,
+    /// Manage hosted services, which run code on the nodes.
+    Deploy,
     /// Ask, work and wait for other nodes' clients and workers, who were authorised there.
     Relay,
 }
@@ -75,8 +77,15 @@ pub enum Resource<'a> {
 }
 
 /// All roles, from the one that may least.
-pub const ROLES: [Role; 6] =
-    [Role::Viewer, Role::Worker, Role::Client, Role::Operator, Role::RecoveryAdmin, Role::SecurityAdmin];
+pub const ROLES: [Role; 7] = [
+    Role::Viewer,
+    Role::Worker,
+    Role::Client,
+    Role::Operator,
+    Role::RecoveryAdmin,
+    Role::SecurityAdmin,
+    Role::Deployer,
+];
 
 /// A role's name.
 pub fn role_name(role: Role) -> &'static str {
@@ -87,12 +96,13 @@ pub fn role_name(role: Role) -> &'static str {
         Role::Operator => "operator",
         Role::RecoveryAdmin => "recovery-admin",
         Role::SecurityAdmin => "security-admin",
+        Role::Deployer => "deployer",
     }
 }
 
 /// What a role lets do. Whatever is not here, it does not.
 pub fn grants(role: Role) -> &'static [Action] {
-    use Action::{Administer, Connect, Purge, Read, Recover, Replay, Secure, Work, Write};
+    use Action::{Administer, Connect, Deploy, Purge, Read, Recover, Replay, Secure, Work, Write};
     match role {
         Role::Viewer => &[Connect, Read, Replay],
         Role::Worker => &[Connect, Replay, Work],
@@ -100,6 +110,7 @@ pub fn grants(role: Role) -> &'static [Action] {
         Role::Operator => &[Connect, Read, Replay, Write, Purge, Administer],
         Role::RecoveryAdmin => &[Connect, Read, Recover],
         Role::SecurityAdmin => &[Secure],
+        Role::Deployer => &[Connect, Read, Deploy],
     }
 }
 

@@ -224,7 +224,7 @@ pub const SETTINGS: &[Setting] = &[
         "location.labels",
         Kind::Texts,
         "",
-        "Informational labels as `NAME=TEXT`, such as `disk=nvme`. `outlast node list -o wide` shows them; they do not affect placement.",
+        "Labels as `NAME=TEXT`, such as `disk=nvme`. A hosted service can require them. With `seed_eligible=false`, the node is not a seed node while three others can be.",
     ),
     setting(
         "peers.listen",

@@ -27,6 +27,7 @@ pub mod queued;
 mod request_counts;
 mod schedules;
 mod search;
+mod services;
 mod start;
 pub mod store_writer;
 mod survey;

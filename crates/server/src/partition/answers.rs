@@ -134,6 +134,7 @@ impl Partition {
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
             Query::Purges { id, limit } => self.purges(id.as_deref(), *limit)?,
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
+            Query::Services => QueryResult::Services(self.see(catalog::services::services)?),
             Query::Recoveries => QueryResult::Recoveries(self.see(catalog::recovery::recoveries)?),
             Query::Cursors => QueryResult::Cursors(self.see(cursors)?),
             Query::Relations(cursor) => {

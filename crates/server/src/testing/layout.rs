@@ -28,6 +28,7 @@ pub fn layout() -> Layout {
         joined: Timestamp::ZERO,
         witness: false,
         capacity: None,
+        reserve: 0,
     };
     let placement = |hub, partition, nodes: &[u64]| PlacementView {
         hub: HubId(hub),

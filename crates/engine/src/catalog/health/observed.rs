@@ -65,6 +65,9 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     if node.is_over_capacity(held) {
         let told = format!("it holds {held} replicas, which exceeds its capacity");
         findings.push(Finding::own("capacity", Health::Warning, told));
+    } else if node.unreserved_capacity().is_some_and(|limit| held > limit) {
+        let detail = format!("it holds {held} replicas, which uses its failover reserve");
+        findings.push(Finding::own("capacity", Health::Warning, detail));
     }
     findings
 }

@@ -159,6 +159,14 @@ impl<'a> Field<'a> {
         self
     }
 
+    /// Excludes nodes that may not be seed nodes, even current ones. Call it before [`Self::without_silent`].
+    pub(super) fn only_seeds(mut self, is_eligible: impl Fn(&NodeView) -> bool) -> Self {
+        let others = self.candidates.iter().filter(|it| !is_eligible(it.node));
+        self.barred.extend(others.map(|it| (it.node.id, "not eligible as a seed node")));
+        self.candidates.retain(|it| is_eligible(it.node));
+        self
+    }
+
     /// Without these, unless they are chosen already.
     pub(super) fn without(mut self, nodes: &[NodeId]) -> Self {
         self.candidates.retain(|it| it.is_kept || !nodes.contains(&it.node.id));
@@ -339,10 +347,14 @@ impl<'a> Field<'a> {
     }
 
     /// How much less a node holds than another, as far as one replica may be moved for it. From one that
-    /// is over its capacity any move is a relief.
+    /// is over its unreserved capacity any move is a relief, and no move into a reserve is.
     pub(super) fn relief(&self, out: usize, into: usize) -> u32 {
         let load = |at: usize| self.candidates.get(at).map_or(0, |candidate| candidate.load);
-        let is_over = self.candidates.get(out).is_some_and(|it| it.node.is_over_capacity(it.load));
+        let limit = |at: usize| self.candidates.get(at).and_then(|it| it.node.unreserved_capacity());
+        if limit(into).is_some_and(|limit| load(into) >= limit) {
+            return 0;
+        }
+        let is_over = limit(out).is_some_and(|limit| load(out) > limit);
         let from = if is_over { u32::MAX } else { load(out) };
         from.saturating_sub(load(into) + 1)
     }

@@ -160,7 +160,11 @@ fn home(nodes: &[NodeView], placements: &[PlacementView]) -> Option<NodeId> {
 /// An unresponsive node counts until it is replaced, but never justifies adding seed nodes.
 fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent: &Absent) -> Field<'a> {
     let counts = |node: &&NodeView| node.state == NodeState::Active && !absent.is_replaced(node.id);
-    let all: Vec<&NodeView> = nodes.iter().filter(counts).collect();
+    let mut all: Vec<&NodeView> = nodes.iter().filter(counts).collect();
+    // The label never costs the catalog its fault tolerance.
+    let has_enough = all.iter().filter(|node| is_seed_eligible(node)).count() >= SEEDS_MIN;
+    let is_eligible = |node: &NodeView| !has_enough || is_seed_eligible(node);
+    all.retain(|node| is_eligible(node));
     let mut able = all.clone();
     able.retain(|node| absent.lets_hold(node.id, now.contains(&node.id)));
     let kept = able.iter().filter(|node| now.contains(&node.id)).count();
@@ -179,7 +183,11 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let outermost = levels.into_iter().rfind(is_survived);
     let level = outermost.unwrap_or(Level::Host);
     let sought = Sought { level, target, min: 0, policy: None };
-    Field::new(nodes, loads, sought, now).without_silent(absent)
+    Field::new(nodes, loads, sought, now).only_seeds(is_eligible).without_silent(absent)
+}
+
+fn is_seed_eligible(node: &NodeView) -> bool {
+    node.labels.get("seed_eligible").is_none_or(|value| value != "false")
 }
 
 /// The greatest odd number of these nodes, if any, of which a majority is left when any one domain of a level is lost.

@@ -37,6 +37,7 @@ pub(super) fn node(id: u64, domain: &str, upgrade: &str, site: &str) -> NodeView
         joined: Timestamp::ZERO,
         witness: false,
         capacity: None,
+        reserve: 0,
     }
 }
 

@@ -94,6 +94,9 @@ impl State<'_> {
         let settings = meta.charter.get_or_insert_default();
         settings.agreed = EDITION;
         settings.version += COUNTER_LEAP;
+        if settings.services_version > 0 {
+            settings.services_version += COUNTER_LEAP;
+        }
         if settings.backup_generation > 0 {
             settings.backup_generation += COUNTER_LEAP;
             if meta.backup_cluster.is_empty() {

@@ -204,6 +204,7 @@ fn node_row(view: NodeView) -> NodeRow {
         join: bytes::Bytes::new(),
         witness: view.witness,
         capacity: view.capacity,
+        reserve: view.reserve,
     }
 }
 

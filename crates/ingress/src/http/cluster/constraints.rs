@@ -122,13 +122,14 @@ async fn replicate(
 async fn limit(
     State(app): State<App>,
     NodePath(node): NodePath,
-    Json(NodeCapacity { replicas }): Json<NodeCapacity>,
+    Json(limit): Json<NodeCapacity>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.backend.layout().await?;
     let command = Command::SetNodeCapacity(SetNodeCapacity {
         node: find_node(&layout, &node)?.id.0,
-        capacity: replicas,
+        capacity: limit.replicas,
+        reserve: limit.effective_reserve(),
     });
     let changed = convert::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&changed, &layout, &loads(&layout.placements))))

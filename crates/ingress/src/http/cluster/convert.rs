@@ -35,6 +35,7 @@ pub(super) fn node(view: &NodeView, layout: &Layout, loads: &Loads) -> ClusterNo
         labels: view.labels.clone(),
         replicas: loads.get(&view.id).copied().unwrap_or(0),
         capacity: view.capacity,
+        reserve: (view.reserve > 0).then_some(view.reserve),
         queued: layout.queued.get(&view.id).copied().filter(|queued| *queued > 0),
         incarnation: view.incarnation,
         joined_at: time(view.joined),

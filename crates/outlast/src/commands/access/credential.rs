@@ -60,6 +60,8 @@ pub(crate) enum Role {
     RecoveryAdmin,
     /// Manage credentials and read the audit log
     SecurityAdmin,
+    /// Manage hosted services, which run code on the nodes
+    Deployer,
 }
 
 const COLUMNS: &[Column<api::Credential>] = &[
@@ -134,6 +136,7 @@ impl From<Role> for api::RoleName {
             Role::Operator => Self::Operator,
             Role::RecoveryAdmin => Self::RecoveryAdmin,
             Role::SecurityAdmin => Self::SecurityAdmin,
+            Role::Deployer => Self::Deployer,
         }
     }
 }

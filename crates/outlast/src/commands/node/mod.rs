@@ -43,6 +43,9 @@ pub(crate) enum Node {
         /// Maximum number of replicas, including the catalog's
         #[arg(long, value_name = "COUNT", required_unless_present = "unlimited")]
         replicas: Option<u32>,
+        /// How many of those replicas new task hubs and load balancing leave free for failover
+        #[arg(long, value_name = "COUNT", conflicts_with = "unlimited")]
+        reserve: Option<u32>,
         /// Remove the limit
         #[arg(long, conflicts_with = "replicas")]
         unlimited: bool,
@@ -92,6 +95,7 @@ const COLUMNS: &[Column<api::ClusterNode>] = &[
     column("ADDRESS", |node, _| cell::plain(&node.address)),
     wide("UPGRADE DOMAIN", |node, _| cell::plain(&node.upgrade_domain)),
     wide("SITE", |node, _| cell::plain(&node.site)),
+    wide("RESERVE", |node, _| cell::plain(&node.reserve)),
     wide("LABELS", |node, _| cell::pairs(&node.labels)),
     wide("INCARNATION", |node, _| cell::plain(&node.incarnation)),
     wide("JOINED", |node, look| cell::time(&node.joined_at, look)),
@@ -137,8 +141,11 @@ impl Node {
                 let removal = api::remove_node(&node, &api::RemoveNodeQuery { force });
                 (remove_when_empty(&client, removal, timeout).await?, Some(REMOVED))
             }
-            Self::Capacity { node, replicas, unlimited: _ } => {
-                (client.send(api::limit_node(&node, &api::NodeCapacity { replicas })).await?, None)
+            Self::Capacity { node, replicas, reserve, unlimited: _ } => {
+                if reserve > replicas {
+                    return Err(Failed::usage("--reserve cannot exceed --replicas"));
+                }
+                (client.send(api::limit_node(&node, &api::NodeCapacity { replicas, reserve })).await?, None)
             }
             Self::Resume { node } => (client.send(api::resume_node(&node)).await?, None),
             Self::Remove { node, force, consent } => {

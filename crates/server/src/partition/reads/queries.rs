@@ -198,6 +198,8 @@ pub enum Query {
     Backups,
     /// The catalog's recoveries. From edition 5 on.
     Recoveries,
+    /// The catalog's hosted services. From edition 5 on.
+    Services,
     /// A page of a partition's parent, child, lock and call relations, at a cursor. From edition 5 on.
     Relations(bytes::Bytes),
     /// A partition's message cursors. From edition 5 on.
@@ -304,6 +306,8 @@ pub enum QueryResult {
     Maintenance(Box<MaintenanceStatus>),
     /// To [`Query::Backups`].
     Backups(Box<catalog::backup::Backups>),
+    /// To [`Query::Services`].
+    Services(Vec<catalog::services::Service>),
     /// To [`Query::Recoveries`].
     Recoveries(Vec<catalog::recovery::RecoveryJob>),
     /// To [`Query::Relations`].

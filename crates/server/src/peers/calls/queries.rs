@@ -22,7 +22,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -106,6 +106,8 @@ enum Kind {
     Purges(Purges),
     #[prost(message, tag = "100")]
     Recoveries(()),
+    #[prost(message, tag = "140")]
+    Services(()),
     #[prost(bytes, tag = "120")]
     Relations(Bytes),
     #[prost(message, tag = "101")]
@@ -286,6 +288,7 @@ fn wire(question: &Query) -> Kind {
         Query::Maintenance => Kind::Maintenance(()),
         Query::Purges { id, limit } => Kind::Purges(Purges { id: id.clone(), limit: *limit }),
         Query::Backups => Kind::Backups(()),
+        Query::Services => Kind::Services(()),
         Query::Recoveries => Kind::Recoveries(()),
         Query::Relations(cursor) => Kind::Relations(cursor.clone()),
         Query::Cursors => Kind::Cursors(()),
@@ -352,6 +355,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Maintenance(()) => Query::Maintenance,
         Kind::Purges(Purges { id, limit }) => Query::Purges { id, limit },
         Kind::Backups(()) => Query::Backups,
+        Kind::Services(()) => Query::Services,
         Kind::Recoveries(()) => Query::Recoveries,
         Kind::Relations(cursor) => Query::Relations(cursor),
         Kind::Cursors(()) => Query::Cursors,

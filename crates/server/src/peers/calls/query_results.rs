@@ -31,7 +31,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -118,6 +118,8 @@ enum Kind {
     Purges(List<PurgeRecord>),
     #[prost(message, tag = "100")]
     Recoveries(List<RecoveryJob>),
+    #[prost(message, tag = "140")]
+    Services(List<engine::catalog::services::Service>),
     #[prost(message, tag = "120")]
     Relations(engine::partition::relations::FactsPage),
     #[prost(message, tag = "101")]
@@ -208,6 +210,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
         Ok(QueryResult::Purges(records)) => Kind::Purges(List { items: records.clone() }),
         Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
+        Ok(QueryResult::Services(items)) => Kind::Services(List { items: items.clone() }),
         Ok(QueryResult::Recoveries(items)) => Kind::Recoveries(List { items: items.clone() }),
         Ok(QueryResult::Relations(page)) => Kind::Relations(page.clone()),
         Ok(QueryResult::Cursors(items)) => Kind::Cursors(List { items: items.clone() }),
@@ -268,6 +271,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Maintenance(status) => QueryResult::Maintenance(status),
         Kind::Purges(records) => QueryResult::Purges(records.items),
         Kind::Backups(backups) => QueryResult::Backups(backups),
+        Kind::Services(list) => QueryResult::Services(list.items),
         Kind::Recoveries(list) => QueryResult::Recoveries(list.items),
         Kind::Relations(page) => QueryResult::Relations(page),
         Kind::Cursors(list) => QueryResult::Cursors(list.items),

@@ -112,6 +112,7 @@ fn hub() -> HubView {
 const CHARTER: ClusterSettings = ClusterSettings {
     backup_generation: 3,
     recovery_version: 4,
+    services_version: 5,
     agreed: 2,
     version: 7,
     lock: 1,
@@ -134,6 +135,7 @@ fn node() -> NodeView {
         joined: at(1),
         witness: true,
         capacity: Some(40),
+        reserve: 1,
     }
 }
 
@@ -248,6 +250,7 @@ fn questions() -> Vec<Query> {
         Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
         Query::Recoveries,
+        Query::Services,
         Query::Relations(vec![8, 1].into()),
         Query::Cursors,
         Query::Parked(ParkedId { to: 1, sequence: 2 }),
@@ -387,6 +390,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
+        QueryResult::Services(vec![Default::default()]),
         QueryResult::Relations(FactsPage { facts: vec![Default::default()], next: Some(vec![2].into()) }),
         QueryResult::Cursors(vec![Cursors { sent: 2, ..Default::default() }]),
         QueryResult::Parked(vec![ParkedMessage { target: "a".to_owned(), ..Default::default() }]),
@@ -467,6 +471,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Backups => 30,
         Query::Purges { .. } => 31,
         Query::Recoveries => 32,
+        Query::Services => 37,
         Query::Relations(_) => 36,
         Query::Cursors => 33,
         Query::Parked(_) => 34,
@@ -509,6 +514,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Backups(_) => 28,
         QueryResult::Purges(_) => 29,
         QueryResult::Recoveries(_) => 30,
+        QueryResult::Services(_) => 35,
         QueryResult::Relations(_) => 34,
         QueryResult::Cursors(_) => 31,
         QueryResult::Parked(_) => 32,
@@ -524,7 +530,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 37);
+    assert_no_gap(questions().iter().map(variant_of_question), 38);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -532,7 +538,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 35);
+    assert_no_gap(answers().iter().map(variant_of_answer), 36);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

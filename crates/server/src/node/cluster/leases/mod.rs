@@ -70,7 +70,7 @@ pub(super) async fn run(node: Arc<Node>) {
 }
 
 /// The catalog entry that a single-node deployment would have.
-fn alone(id: NodeId, site: &str) -> NodeView {
+pub(in crate::node) fn alone(id: NodeId, site: &str) -> NodeView {
     NodeView {
         id,
         name: String::new(),
@@ -84,6 +84,7 @@ fn alone(id: NodeId, site: &str) -> NodeView {
         joined: Timestamp::ZERO,
         witness: false,
         capacity: None,
+        reserve: 0,
     }
 }
 

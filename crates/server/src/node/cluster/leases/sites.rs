@@ -105,6 +105,7 @@ pub(in super::super) mod tests {
             joined: Timestamp::ZERO,
             witness: false,
             capacity: None,
+            reserve: 0,
         }
     }
 
