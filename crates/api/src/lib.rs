@@ -26,6 +26,7 @@ mod instances;
 mod json;
 mod leases;
 mod limits;
+mod links;
 mod node;
 mod partitions;
 mod problem;
@@ -51,6 +52,7 @@ pub use hubs::*;
 pub use instances::*;
 pub use leases::*;
 pub use limits::*;
+pub use links::*;
 pub use node::*;
 pub use partitions::*;
 pub use problem::*;
@@ -80,6 +82,7 @@ pub fn operations() -> Vec<Operation> {
         instances::operations(),
         leases::operations(),
         limits::operations(),
+        links::operations(),
         node::operations(),
         partitions::operations(),
         recoveries::operations(),

@@ -1,0 +1,253 @@
+//! Links: a warm standby of a task hub in another cluster, with switchover and failover.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::client::operations;
+use crate::{BackupProgress, Warning};
+
+operations! {
+    /// Lists the links that this cluster is part of.
+    fn list_links() -> LinkList = GET "/api/v1/links";
+    /// Returns a task hub's link.
+    fn show_link(hub: &str) -> HubLink = GET "/api/v1/hubs/{hub}/link";
+    /// Makes this cluster the standby of a task hub in another cluster.
+    fn create_link(hub: &str) -> HubLink = PUT "/api/v1/hubs/{hub}/link", body: CreateLinkRequest;
+    /// Ends a link. The owner keeps the task hub.
+    fn delete_link(hub: &str) -> () = DELETE "/api/v1/hubs/{hub}/link", query: DeleteLinkQuery;
+    /// Asks the owner to hand a task hub to this cluster without loss.
+    fn switch_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/switchover", body: SwitchoverRequest;
+    /// Returns what a failover to this cluster would lose now.
+    fn plan_failover(hub: &str) -> FailoverPlan = GET "/api/v1/hubs/{hub}/link/failover";
+    /// Takes a task hub over without its owner.
+    fn fail_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/failover", body: FailoverRequest;
+    /// Returns the receipt of a switchover or failover, with the lost requests.
+    fn show_link_receipt(hub: &str, number: u64) -> LinkReceipt = GET "/api/v1/hubs/{hub}/link/receipts/{number}";
+}
+
+/// Request to become a standby.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateLinkRequest {
+    /// The location to which the owner backs the hub up.
+    pub from: String,
+    /// Archive ID, for a location that holds several hubs of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+}
+
+/// Parameters for ending a link.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct DeleteLinkQuery {
+    /// Leave the link even if the store is unreachable. On the owner, this attests that the standby has not taken over.
+    pub force: bool,
+}
+
+/// Options of a switchover.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+pub struct SwitchoverRequest {
+    /// Abort if ownership has not moved after this many seconds. The default is 30.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 3600)]
+    pub timeout_seconds: Option<u32>,
+    /// Proceed although nodes of the owner are unreachable. Writes that are queued on them are lost.
+    pub ignore_unreachable: bool,
+    /// Check the standby, and change nothing.
+    pub dry_run: bool,
+}
+
+/// Request to execute a failover plan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FailoverRequest {
+    /// The plan's hash.
+    pub plan: String,
+    /// Attests that the owner is not running. Required unless the link has a lease.
+    #[serde(default)]
+    pub attest_owner_down: bool,
+}
+
+/// The links of a cluster.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct LinkList {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Ordered by hub name.
+    pub links: Vec<HubLink>,
+}
+
+/// A cluster's side of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkRole {
+    /// It serves the hub.
+    Owner,
+    /// It follows the hub's archive.
+    Standby,
+}
+
+/// What a link is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkState {
+    /// The owner has not accepted the link yet.
+    Joining,
+    /// The standby has no current copy yet.
+    Syncing,
+    /// The standby follows the owner, and a switchover can start.
+    Ready,
+    /// A switchover is in progress.
+    SwitchingOver,
+    /// A failover is in progress.
+    FailingOver,
+    /// Ownership has moved, and the new owner does not serve yet.
+    Promoting,
+    /// This cluster has lost ownership and is retiring its hub.
+    SteppingDown,
+    /// The link has ended and is being removed.
+    Deleting,
+    /// A state of a newer server.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A link as one of its two clusters sees it.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct HubLink {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Task hub name.
+    pub hub: String,
+    /// The backup location that both clusters share.
+    pub url: String,
+    /// This cluster's side.
+    pub role: LinkRole,
+    /// What the link is doing.
+    pub state: LinkState,
+    /// Number of the newest ownership record that this cluster has read.
+    pub record: u64,
+    /// Where clients reach the owner. Empty until it accepts the link.
+    pub owner_address: String,
+    /// Where clients reach the standby.
+    pub standby_address: String,
+    /// How long the owner serves without reading the store. Absent if there is no limit.
+    pub lease_ms: Option<u64>,
+    /// The standby has every write up to this time. A failover now may lose later ones.
+    pub complete_through: Option<String>,
+    /// Age of `complete_through`.
+    pub lag_ms: Option<u64>,
+    /// Log entries that the owner last reported and the standby lacks.
+    pub entries_behind: Option<u64>,
+    /// Time of the other cluster's last heartbeat.
+    pub peer_seen_at: Option<String>,
+    /// Download progress while the standby builds its copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<BackupProgress>,
+    /// What an operator must fix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Warning>,
+    /// Why the last switchover was aborted, if it was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub aborted: Option<String>,
+    /// The last ten changes of ownership, oldest first, without their partitions and requests.
+    pub receipts: Vec<LinkReceipt>,
+}
+
+/// What a failover would do.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct FailoverPlan {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Task hub name.
+    pub hub: String,
+    /// Hash to pass to the failover. It changes with the owner and its archive.
+    pub plan: String,
+    /// The cluster that loses the hub.
+    pub owner_address: String,
+    /// Time of its last heartbeat.
+    pub owner_seen_at: Option<String>,
+    /// Writes after this time may be lost.
+    pub complete_through: String,
+    /// How long the failover waits for the owner's lease. Absent if there is none, so that attestation is required.
+    pub lease_wait_ms: Option<u64>,
+    /// What each partition keeps at least.
+    pub partitions: Vec<LinkPartition>,
+    /// Consequences to review.
+    pub warnings: Vec<String>,
+}
+
+/// What the standby holds of one partition.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct LinkPartition {
+    /// Partition number.
+    pub partition: u32,
+    /// Last log index.
+    pub index: u64,
+    /// It has every write up to this time.
+    pub complete_through: String,
+}
+
+/// How ownership moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferKind {
+    /// With the owner's cooperation, and without loss.
+    Switchover,
+    /// Without the owner.
+    Failover,
+}
+
+/// The receipt of a switchover or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct LinkReceipt {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Number of the ownership record that started it.
+    pub id: u64,
+    /// Task hub name.
+    pub hub: String,
+    /// How ownership moved.
+    pub kind: TransferKind,
+    /// Address of the old owner.
+    pub from: String,
+    /// Address of the new owner.
+    pub to: String,
+    /// The caller who started it.
+    pub by: String,
+    /// When ownership moved.
+    pub at: String,
+    /// For a switchover, the time from the freeze to the thaw, by the two clusters' clocks.
+    pub pause_ms: Option<u64>,
+    /// For a failover, the time after which writes may be missing.
+    pub complete_through: Option<String>,
+    /// Whether the list of lost requests is final and exact. After a failover, that needs the old owner.
+    pub complete: bool,
+    /// Number of lost requests. Absent until the old owner has returned.
+    pub lost: Option<u64>,
+    /// Why the list is not exact.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+    /// What each partition kept.
+    pub partitions: Vec<LinkPartition>,
+    /// The requests that are known to be lost, oldest first.
+    pub lost_requests: Vec<LostRequest>,
+}
+
+/// A client request that the old owner applied or queued, and the new owner lacks.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct LostRequest {
+    /// Partition and log index, such as `3.1207`, or `queued:NODE:NUMBER`.
+    pub position: String,
+    /// When the old owner accepted it.
+    pub at: String,
+    /// Such as `start`, `raise` or `signal`.
+    pub kind: String,
+    /// Instance or entity ID.
+    pub id: String,
+    /// Name of the orchestration, event or operation, if known.
+    pub name: String,
+}
