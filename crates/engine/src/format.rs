@@ -102,6 +102,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::SERVICE => is::<crate::catalog::services::Service>(value),
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
+        catalog::LINK => is::<crate::catalog::backup::LinkRow>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
         catalog::RECOVERY => is::<crate::catalog::recovery::RecoveryJob>(value),
         catalog::REQUEST => reply(value),

@@ -148,6 +148,7 @@ fn maintenance_entries_and_their_rows_keep_their_bytes() {
             url: "s3://b".into(),
             archive: "a".into(),
             keep_days: 7,
+            link: None,
         })
         .into(),
         Operation::Progress(progress).into(),

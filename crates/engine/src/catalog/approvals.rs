@@ -17,7 +17,14 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet
 use crate::time::Timestamp;
 
 /// What is done outside the catalog and cannot be undone, or takes away what keeps two sites apart.
-const GRAVE: [&str; 4] = ["purge", "force-lease", "let-every-site-work", super::recovery::APPROVAL_VERB];
+const GRAVE: [&str; 6] = [
+    "fail-over-link",
+    "force-delete-link",
+    "purge",
+    "force-lease",
+    "let-every-site-work",
+    super::recovery::APPROVAL_VERB,
+];
 /// Seconds until an approval request expires.
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
 /// Maximum pending approvals.

@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175"
     )]
     pub command: Option<Command>,
 }
@@ -153,6 +153,9 @@ pub enum Command {
     /// Advances a restore.
     #[prost(message, tag = "62")]
     UpdateRestore(UpdateRestore),
+    /// Creates, advances or removes a link to another cluster.
+    #[prost(message, tag = "175")]
+    ChangeLink(super::backup::ChangeLink),
     /// Records an approved recovery from quorum loss.
     #[prost(message, tag = "100")]
     BeginRecovery(Box<RecoveryJob>),

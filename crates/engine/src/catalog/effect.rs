@@ -107,6 +107,8 @@ pub enum Refusal {
     NeedsApproval = 26,
     /// Who wants to do something cannot approve it.
     ApprovedBySelf = 27,
+    /// The hub is linked to another cluster.
+    Linked = 175,
     /// A name, the description or the time to live of a report is not allowed.
     ReportInvalid = 28,
     /// A report with a higher number has come before.
@@ -123,6 +125,7 @@ impl fmt::Display for Refusal {
             Self::Deleted => "a deleted task hub still has this name",
             Self::NotDeleted => "only a deleted task hub can be removed",
             Self::Invalid => "invalid name, partition count, replica count or key",
+            Self::Linked => "the task hub is linked to another cluster; run `outlast link delete HUB` first",
             Self::NodeNotFound => "node not found",
             Self::NodeRemoved => "the node was permanently removed",
             Self::NodeExists => "another node has this name",

@@ -17,6 +17,9 @@ impl State<'_> {
             let refusal = if row.deleted.is_some() { Refusal::Deleted } else { Refusal::Exists };
             return Ok(Reply::Refused(refusal));
         }
+        if self.is_linked(&command.name)? {
+            return Ok(Reply::Refused(Refusal::Exists));
+        }
         if let Some(refusal) = self.cannot_place(command)? {
             return Ok(Reply::Refused(refusal));
         }
@@ -71,6 +74,9 @@ impl State<'_> {
         let Some(mut row) = self.row(name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
         if row.deleted.is_some() {
             return Ok(Reply::Unchanged(row.view()));
+        }
+        if self.is_linked(name)? {
+            return Ok(Reply::Refused(Refusal::Linked));
         }
         row.deleted = Some(self.at.into());
         self.store(&row)?;

@@ -209,6 +209,7 @@ impl State<'_> {
             Command::SetClusterSettings(command) => Ok(self.set_charter(*command)),
             Command::BreakLock(_) => Ok(self.break_lock()),
             Command::SetBackup(command) => self.set_backup(command),
+            Command::ChangeLink(command) => self.change_link(command),
             Command::BeginRestore(job) => self.begin_restore(job),
             Command::UpdateRestore(update) => self.update_restore(update),
             Command::BeginRecovery(job) => self.begin_recovery(job),

@@ -130,7 +130,7 @@ pub fn since(command: &Command) -> u32 {
 
 fn since_carried_out(command: &Command) -> u32 {
     match command {
-        Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) => BACKUP_SINCE,
+        Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) | Command::ChangeLink(_) => BACKUP_SINCE,
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::RegisterNode(RegisterNode { replaces: 1.., .. }) => REJOIN_SINCE,
         Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
@@ -184,6 +184,9 @@ fn since_carried_out(command: &Command) -> u32 {
 
 /// Whether a command changes state that plans manage.
 pub(super) fn is_planned(command: &Command) -> bool {
+    if let Command::ChangeLink(change) = command {
+        return change.creates_standby();
+    }
     matches!(
         command,
         Command::CreateHub(_)

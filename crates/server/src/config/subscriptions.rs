@@ -170,6 +170,8 @@ fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
         "allowed: started, suspended, resumed, stuck, completed, failed, terminated, purged, rewound, restored; of the hub's \
          lease: handover_started, handover_completed, handover_aborted, failover, released, lost, acquired, unowned, \
          refused_worker, several_apps; of its backup: backup_lagging, backup_gap, backup_verification_failed, backup_recovered; \
+         of its link: link_switchover_started, link_switchover_completed, link_switchover_aborted, link_failover, \
+         link_loss_reported, link_lagging, link_recovered; \
          of the cluster: node_down, node_up, quorum_lost, quorum_restored",
     )
 }

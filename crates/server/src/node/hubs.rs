@@ -440,6 +440,7 @@ impl Node {
             | catalog::Refusal::Locked
             | catalog::Refusal::PlanOutdated
             | catalog::Refusal::NeedsApproval
+            | catalog::Refusal::Linked
             | catalog::Refusal::ApprovedBySelf => HubError::Barred(refusal),
         })
     }

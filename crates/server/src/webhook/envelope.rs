@@ -64,6 +64,13 @@ pub fn word(what: Lifecycle) -> &'static str {
         Lifecycle::BackupGap => "backup_gap",
         Lifecycle::BackupVerificationFailed => "backup_verification_failed",
         Lifecycle::BackupRecovered => "backup_recovered",
+        Lifecycle::LinkSwitchoverStarted => "link_switchover_started",
+        Lifecycle::LinkSwitchoverCompleted => "link_switchover_completed",
+        Lifecycle::LinkSwitchoverAborted => "link_switchover_aborted",
+        Lifecycle::LinkFailover => "link_failover",
+        Lifecycle::LinkLossReported => "link_loss_reported",
+        Lifecycle::LinkLagging => "link_lagging",
+        Lifecycle::LinkRecovered => "link_recovered",
     }
 }
 
@@ -105,13 +112,16 @@ pub fn cloud_event(origin: &Origin, event: &LifecycleEvent) -> Value {
         None if event.what.is_backup() => {
             ("backup", origin.hub.as_str(), json!({"hub": origin.hub, "reason": event.reason}))
         }
+        None if event.what.is_link() => {
+            ("link", origin.hub.as_str(), json!({"hub": origin.hub, "reason": event.reason}))
+        }
         None => ("instance", event.instance.as_str(), instance_data(origin, event)),
     };
     json!({
         "specversion": "1.0",
         "id": origin.id(event),
         "source": format!("/hubs/{}", origin.hub),
-        "type": format!("outlast.{kind}.{}", word(event.what).trim_start_matches("backup_")),
+        "type": format!("outlast.{kind}.{}", word(event.what).trim_start_matches("backup_").trim_start_matches("link_")),
         "subject": subject,
         "time": time(event),
         "datacontenttype": "application/json",
@@ -175,7 +185,7 @@ fn grid_status(what: Lifecycle) -> &'static str {
         Lifecycle::HandoverStarted => "HandoverStarted",
         Lifecycle::HandoverCompleted => "HandoverCompleted",
         Lifecycle::HandoverAborted => "HandoverAborted",
-        Lifecycle::Failover => "Failover",
+        Lifecycle::Failover | Lifecycle::LinkFailover => "Failover",
         Lifecycle::Released => "Released",
         Lifecycle::Lost => "Lost",
         Lifecycle::Acquired => "Acquired",
@@ -183,10 +193,14 @@ fn grid_status(what: Lifecycle) -> &'static str {
         Lifecycle::RefusedWorker => "RefusedWorker",
         Lifecycle::SeveralApps => "SeveralApps",
         Lifecycle::Restored => "Restored",
-        Lifecycle::BackupLagging => "Lagging",
+        Lifecycle::BackupLagging | Lifecycle::LinkLagging => "Lagging",
         Lifecycle::BackupGap => "Gap",
         Lifecycle::BackupVerificationFailed => "VerificationFailed",
-        Lifecycle::BackupRecovered => "Recovered",
+        Lifecycle::BackupRecovered | Lifecycle::LinkRecovered => "Recovered",
+        Lifecycle::LinkSwitchoverStarted => "SwitchoverStarted",
+        Lifecycle::LinkSwitchoverCompleted => "SwitchoverCompleted",
+        Lifecycle::LinkSwitchoverAborted => "SwitchoverAborted",
+        Lifecycle::LinkLossReported => "LossReported",
     }
 }
 
@@ -196,6 +210,9 @@ fn grid_event(origin: &Origin, event: &LifecycleEvent) -> Value {
         Some(lease) => ("lease", "leaseEvent", lease_data(("hubName", origin), event.what, lease)),
         None if event.what.is_backup() => {
             ("backup", "backupEvent", json!({"hubName": origin.hub, "reason": event.reason}))
+        }
+        None if event.what.is_link() => {
+            ("link", "linkEvent", json!({"hubName": origin.hub, "reason": event.reason}))
         }
         None => {
             let data = json!({

@@ -161,6 +161,7 @@ pub(crate) async fn enable_backup(run: &Run) {
         url: "sim://".to_owned(),
         archive,
         keep_days: KEEP_DAYS,
+        link: None,
     };
     run.maintain_all(Operation::Configure(config)).await;
 }

@@ -1,6 +1,7 @@
 //! Where each hub is backed up, and the restores in progress. Needs edition 5.
 
 mod job;
+mod link;
 mod restore;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use sha2::{Digest, Sha256};
 pub use job::{
     CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Transferred, UpdateRestore,
 };
+pub use link::{ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, Promotion};
 
 use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
@@ -38,6 +40,9 @@ pub struct BackupConfig {
     /// How far back restore points are kept.
     #[prost(uint32, tag = "4")]
     pub keep_days: u32,
+    /// Set while the hub has a standby in another cluster.
+    #[prost(message, optional, boxed, tag = "175")]
+    pub link: Option<Box<LinkConfig>>,
 }
 
 impl BackupConfig {
@@ -76,13 +81,21 @@ pub struct Backups {
     /// Running restores and the receipts of recent ones, oldest first.
     #[prost(message, repeated, tag = "3")]
     pub restores: Vec<RestoreJob>,
+    /// The links that this cluster is part of, by hub name.
+    #[prost(message, repeated, tag = "175")]
+    pub links: Vec<LinkRow>,
 }
 
 /// Reads the cluster default and the restores.
 pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
-    Ok(Backups { cluster: meta.backup_cluster, default: meta.backup_default, restores: restore::jobs(&tx)? })
+    Ok(Backups {
+        cluster: meta.backup_cluster,
+        default: meta.backup_default,
+        restores: restore::jobs(&tx)?,
+        links: link::links(&tx)?,
+    })
 }
 
 impl State<'_> {
@@ -100,6 +113,9 @@ impl State<'_> {
         if row.backup.as_ref().is_some_and(|it| (&it.url, it.keep_days) == (&command.url, command.keep_days))
         {
             return Ok(Reply::Unchanged(row.view()));
+        }
+        if row.backup.as_ref().is_some_and(|it| it.link.is_some() && it.url != command.url) {
+            return Ok(Reply::Refused(Refusal::Linked));
         }
         self.configure_backup(&mut row, command);
         self.store(&row)?;
@@ -130,6 +146,7 @@ impl State<'_> {
         let nonce = format!("{} {} {}", old.archive, self.at.seconds(), self.at.nanos()).into();
         let command = SetBackup { hub: row.name.clone(), url: old.url, keep_days: old.keep_days, nonce };
         self.configure_backup(&mut row, &command);
+        row.backup.get_or_insert_default().link = old.link;
         self.store(&row)
     }
 
@@ -144,12 +161,14 @@ impl State<'_> {
             self.meta.backup_cluster = id(b"cluster");
         }
         let same_store = row.backup.take().filter(|before| before.url == command.url);
+        let link = same_store.as_ref().and_then(|before| before.link.clone());
         let archive = same_store.map_or_else(|| id(b"archive"), |before| before.archive);
         row.backup = Some(BackupConfig {
             generation,
             url: command.url.clone(),
             archive,
             keep_days: command.keep_days,
+            link,
         });
     }
 

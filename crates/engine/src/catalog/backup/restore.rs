@@ -27,6 +27,9 @@ impl State<'_> {
         if !is_hub_name(&job.hub.name) || !is_complete || job.origin.lineage < 2 {
             return Ok(Reply::Refused(Refusal::Invalid));
         }
+        if self.is_linked(&job.hub.name)? {
+            return Ok(Reply::Refused(Refusal::Linked));
+        }
         let jobs = jobs(&self.tx)?;
         if jobs.iter().any(|other| other.is_running() && other.hub.name == job.hub.name) {
             return Ok(Reply::Refused(Refusal::Exists));

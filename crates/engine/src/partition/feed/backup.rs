@@ -2,6 +2,8 @@
 //!
 //! A problem becomes an event when the first reporter has it, and the recovery when no reporter has any.
 //! Reports are idempotent, so a new leader simply reports again.
+//!
+//! Link events use the same command. Their reporter is the number of the ownership record that they describe.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +22,9 @@ pub(crate) struct BackupProblemsRow {
     /// The [`Lifecycle`] number of each reporter's current problem.
     #[prost(btree_map = "uint32, int32", tag = "1")]
     by_reporter: BTreeMap<u32, i32>,
+    /// The record that the last link event of each [`Lifecycle`] number described.
+    #[prost(btree_map = "int32, uint32", tag = "175")]
+    link_events: BTreeMap<i32, u32>,
 }
 
 impl Row for BackupProblemsRow {}
@@ -31,14 +36,18 @@ pub(crate) fn report(state: &mut State, command: &ReportBackup) -> Loaded<Reply>
     let key = KeyBuilder::room(BACKUP_PROBLEMS).key();
     let mut row: BackupProblemsRow = state.tx.get(&key)?.unwrap_or_default();
     let problems = &mut row.by_reporter;
-    let is_news = if command.what() == Lifecycle::BackupRecovered {
+    let is_news = if command.what() == Lifecycle::LinkRecovered {
+        row.link_events.remove(&i32::from(Lifecycle::LinkLagging)).is_some()
+    } else if command.what().is_link() {
+        row.link_events.insert(command.what, command.reporter) != Some(command.reporter)
+    } else if command.what() == Lifecycle::BackupRecovered {
         problems.remove(&command.reporter).is_some() && problems.is_empty()
     } else {
         let is_first = !problems.values().any(|what| *what == command.what);
         problems.insert(command.reporter, command.what);
         is_first
     };
-    if problems.is_empty() {
+    if problems.is_empty() && row.link_events.is_empty() {
         state.tx.remove(key)?;
     } else {
         state.tx.put(key, &row)?;

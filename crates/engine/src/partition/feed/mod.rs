@@ -69,11 +69,25 @@ pub enum Lifecycle {
     BackupVerificationFailed = 42,
     /// The hub's backup has no problem any more.
     BackupRecovered = 43,
+    /// The standby has asked for a switchover.
+    LinkSwitchoverStarted = 175,
+    /// This cluster serves the hub after a switchover.
+    LinkSwitchoverCompleted = 176,
+    /// A switchover was aborted, and the owner serves again.
+    LinkSwitchoverAborted = 177,
+    /// This cluster serves the hub after a failover.
+    LinkFailover = 178,
+    /// The old owner has completed the receipt of a failover.
+    LinkLossReported = 179,
+    /// The standby is behind or unresponsive.
+    LinkLagging = 180,
+    /// The standby has caught up.
+    LinkRecovered = 181,
 }
 
 impl Lifecycle {
-    /// All: those of instances in the order of an instance's life, then those of leases and backups.
-    pub const ALL: [Self; 24] = [
+    /// All: those of instances in the order of an instance's life, then those of leases, backups and links.
+    pub const ALL: [Self; 31] = [
         Self::Started,
         Self::Suspended,
         Self::Resumed,
@@ -98,7 +112,19 @@ impl Lifecycle {
         Self::BackupGap,
         Self::BackupVerificationFailed,
         Self::BackupRecovered,
+        Self::LinkSwitchoverStarted,
+        Self::LinkSwitchoverCompleted,
+        Self::LinkSwitchoverAborted,
+        Self::LinkFailover,
+        Self::LinkLossReported,
+        Self::LinkLagging,
+        Self::LinkRecovered,
     ];
+
+    /// Whether the event is about the hub's link to another cluster.
+    pub fn is_link(self) -> bool {
+        (Self::LinkSwitchoverStarted..=Self::LinkRecovered).contains(&self)
+    }
 
     /// Whether the event is about the hub's backup.
     pub fn is_backup(self) -> bool {

@@ -155,7 +155,7 @@ mod tests {
 
     fn configure(generation: u64, archive: &str) -> Operation {
         let (url, archive) = ("file:///b".to_owned(), archive.to_owned());
-        Operation::Configure(BackupConfig { generation, url, archive, keep_days: 7 })
+        Operation::Configure(BackupConfig { generation, url, archive, keep_days: 7, link: None })
     }
 
     #[test]

@@ -107,6 +107,7 @@ pub(super) fn changed(reply: Reply) -> Result<NodeView, Problem> {
         | Refusal::Locked
         | Refusal::PlanOutdated
         | Refusal::NeedsApproval
+        | Refusal::Linked
         | Refusal::ApprovedBySelf => barred(refusal),
     };
     Err(Problem::new(code, refusal.to_string()))

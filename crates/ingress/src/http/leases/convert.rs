@@ -177,6 +177,7 @@ pub(in crate::http) fn changed(reply: Reply) -> Result<Lease, Problem> {
         | Refusal::Locked
         | Refusal::PlanOutdated
         | Refusal::NeedsApproval
+        | Refusal::Linked
         | Refusal::ApprovedBySelf => barred(refusal),
     };
     Err(Problem::new(code, refusal.to_string()))

@@ -1,0 +1,306 @@
+//! This cluster's side of each link. Field numbers are never reused.
+//!
+//! The ownership records in the store decide which cluster owns a hub. The catalog only reserves the hub's name on a
+//! standby, and creates or retires the hub after a record has moved it.
+
+use bytes::Bytes;
+
+use super::{Origin, SetBackup};
+use crate::catalog::rows::{self, HubRow};
+use crate::catalog::{CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
+use crate::id::HubId;
+use crate::partition::maintenance::AdoptLineage;
+use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
+
+/// What a node needs to check a hub's ownership without the catalog.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LinkConfig {
+    /// This cluster's backup id, by which ownership records name it.
+    #[prost(string, tag = "1")]
+    pub cluster: String,
+    /// How long one read of the ownership record lets a node serve; 0 for no limit.
+    #[prost(uint64, tag = "2")]
+    pub lease_ms: u64,
+}
+
+/// A link, keyed by its hub's name.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LinkRow {
+    /// The hub's name in both clusters.
+    #[prost(string, tag = "1")]
+    pub hub: String,
+    /// The object store.
+    #[prost(string, tag = "2")]
+    pub url: String,
+    /// The id that the hub gets at promotion, which names the standby's tables; 0 while this cluster has the hub.
+    #[prost(uint32, tag = "3")]
+    pub reserved: u32,
+    /// The nodes that keep the standby's tables. After a promotion, the hub's first voters.
+    #[prost(uint64, repeated, tag = "4")]
+    pub nodes: Vec<u64>,
+    /// The newest ownership record that this cluster has read.
+    #[prost(message, required, tag = "5")]
+    pub observed: ObservedRecord,
+    /// Why the link cannot advance; empty if it can.
+    #[prost(string, tag = "6")]
+    pub problem: String,
+}
+
+impl Row for LinkRow {}
+
+/// A copy of an ownership record.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ObservedRecord {
+    /// Never decreases.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Where a standby sends clients.
+    #[prost(string, tag = "2")]
+    pub owner_address: String,
+    /// The encoded record, which the catalog does not interpret.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub record: Bytes,
+}
+
+/// Creates, advances or removes a link.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ChangeLink {
+    /// The hub's name.
+    #[prost(string, tag = "1")]
+    pub hub: String,
+    /// Must equal [`LinkRow::reserved`], which rejects a step that was decided before the role changed.
+    #[prost(uint32, tag = "2")]
+    pub reserved: u32,
+    /// Absent if a later version wrote the entry.
+    #[prost(oneof = "LinkStep", tags = "3, 4, 5, 6, 7, 8, 9")]
+    pub step: Option<LinkStep>,
+}
+
+/// The transitions of a [`LinkRow`].
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum LinkStep {
+    /// Creates the row.
+    #[prost(message, tag = "3")]
+    Join(JoinLink),
+    /// Stores a newer record.
+    #[prost(message, tag = "4")]
+    Observe(ObservedRecord),
+    /// Sets or clears the problem.
+    #[prost(string, tag = "5")]
+    Report(String),
+    /// Chooses the nodes that keep the standby's tables.
+    #[prost(message, tag = "6")]
+    Assign(Placed),
+    /// Creates the hub from those tables.
+    #[prost(message, tag = "7")]
+    Promote(Box<Promotion>),
+    /// Soft-deletes the hub with this id under another name, and makes this cluster the standby.
+    #[prost(uint32, tag = "8")]
+    Retire(u32),
+    /// Removes the row. A hub stays, as an ordinary one.
+    #[prost(message, tag = "9")]
+    Leave(()),
+}
+
+/// Enters a link on either side.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct JoinLink {
+    /// The object store.
+    #[prost(string, tag = "1")]
+    pub url: String,
+    /// Its cluster id becomes the backup id of a cluster that has none.
+    #[prost(message, required, tag = "2")]
+    pub config: LinkConfig,
+    /// The record from which to read on.
+    #[prost(message, required, tag = "3")]
+    pub observed: ObservedRecord,
+    /// The id of the hub on its owner; 0 on the standby.
+    #[prost(uint32, tag = "4")]
+    pub owned: u32,
+}
+
+/// The hub that a standby's tables become.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Promotion {
+    /// Its definition. The placements are ignored.
+    #[prost(message, required, tag = "1")]
+    pub hub: CreateHub,
+    /// The cut in the old owner's archive.
+    #[prost(message, required, tag = "2")]
+    pub origin: Origin,
+    /// The last entry in the tables.
+    #[prost(message, required, tag = "3")]
+    pub adopted: AdoptLineage,
+    /// The first voters. Each holds all tables durably.
+    #[prost(uint64, repeated, tag = "4")]
+    pub founders: Vec<u64>,
+    /// Retention period of the new archive.
+    #[prost(uint32, tag = "5")]
+    pub keep_days: u32,
+    /// See [`LinkConfig::lease_ms`].
+    #[prost(uint64, tag = "6")]
+    pub lease_ms: u64,
+}
+
+impl ChangeLink {
+    /// Whether it makes this cluster a standby, which the change lock forbids.
+    pub(in crate::catalog) fn creates_standby(&self) -> bool {
+        matches!(self.step, Some(LinkStep::Join(JoinLink { owned: 0, .. })))
+    }
+
+    /// Verb, object and detail of the audit event, if the step has one. The words never change.
+    pub fn audit_text(&self) -> Option<(String, String, String)> {
+        let (verb, detail) = match self.step.as_ref()? {
+            LinkStep::Join(join) if join.owned == 0 => ("create-link", join.url.clone()),
+            LinkStep::Join(join) => ("accept-link", join.url.clone()),
+            LinkStep::Promote(it) => ("promote-standby", format!("lineage {}", it.origin.lineage)),
+            LinkStep::Retire(_) => ("retire-owner", String::new()),
+            LinkStep::Leave(()) => ("leave-link", String::new()),
+            LinkStep::Observe(_) | LinkStep::Report(_) | LinkStep::Assign(_) => return None,
+        };
+        Some((verb.to_owned(), self.hub.clone(), detail))
+    }
+}
+
+fn key(hub: &str) -> Key {
+    KeyBuilder::room(rows::LINK).text(hub).key()
+}
+
+pub(super) fn links(tx: &Transaction<'_>) -> Loaded<Vec<LinkRow>> {
+    let page = tx.range(&Range::all(KeyBuilder::room(rows::LINK), usize::MAX))?;
+    Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
+}
+
+impl State<'_> {
+    /// Whether a link holds this hub name. It reads no row in a cluster that has never used backup.
+    pub(in crate::catalog) fn is_linked(&self, hub: &str) -> Loaded<bool> {
+        Ok(!self.meta.backup_cluster.is_empty() && links(&self.tx)?.iter().any(|link| link.hub == hub))
+    }
+
+    pub(in crate::catalog) fn change_link(&mut self, command: &ChangeLink) -> Loaded<Reply> {
+        let refusal = match (self.tx.get::<LinkRow>(&key(&command.hub))?, &command.step) {
+            (None, Some(LinkStep::Join(join))) => self.join_link(&command.hub, join)?,
+            (None, _) | (_, None) => Some(Refusal::NotFound),
+            (Some(link), _) if link.reserved != command.reserved => Some(Refusal::PlanOutdated),
+            (Some(link), Some(step)) => self.advance_link(link, step)?,
+        };
+        Ok(refusal.map_or(Reply::Noted, Reply::Refused))
+    }
+
+    fn join_link(&mut self, name: &str, join: &JoinLink) -> Loaded<Option<Refusal>> {
+        if !is_hub_name(name) || join.config.cluster.is_empty() {
+            return Ok(Some(Refusal::Invalid));
+        }
+        let is_restoring =
+            super::restore::jobs(&self.tx)?.iter().any(|it| it.is_running() && it.hub.name == name);
+        let cluster = &self.meta.backup_cluster;
+        if is_restoring || !(cluster.is_empty() || *cluster == join.config.cluster) {
+            return Ok(Some(Refusal::PlanOutdated));
+        }
+        let (hub, url, observed) = (name.to_owned(), join.url.clone(), join.observed.clone());
+        let mut link = LinkRow { hub, url, observed, ..LinkRow::default() };
+        match self.row(name)? {
+            Some(row) if row.deleted.is_some() => return Ok(Some(Refusal::Deleted)),
+            Some(row) if row.number != join.owned => return Ok(Some(Refusal::Exists)),
+            Some(row) if row.backup.as_ref().is_none_or(|it| it.url != join.url) => {
+                return Ok(Some(Refusal::PlanOutdated));
+            }
+            Some(mut row) => self.store_with_link(&mut row, Some(join.config.clone()))?,
+            None if join.owned != 0 => return Ok(Some(Refusal::NotFound)),
+            None => self.reserve_hub_id(&mut link),
+        }
+        self.meta.backup_cluster.clone_from(&join.config.cluster);
+        self.tx.put(key(name), &link)?;
+        Ok(None)
+    }
+
+    fn advance_link(&mut self, mut link: LinkRow, step: &LinkStep) -> Loaded<Option<Refusal>> {
+        match step {
+            LinkStep::Join(_) => return Ok(Some(Refusal::Linked)),
+            LinkStep::Observe(observed) if observed.number < link.observed.number => return Ok(None),
+            LinkStep::Observe(observed) => link.observed = observed.clone(),
+            LinkStep::Report(problem) => link.problem.clone_from(problem),
+            LinkStep::Assign(placed) => link.nodes.clone_from(&placed.nodes),
+            LinkStep::Promote(promotion) => {
+                if let Some(refusal) = self.promote_standby(&link, promotion)? {
+                    return Ok(Some(refusal));
+                }
+                link.reserved = 0;
+                link.nodes.clone_from(&promotion.founders);
+            }
+            LinkStep::Retire(id) => {
+                match self.row(&link.hub)? {
+                    Some(row) if row.number != *id => return Ok(Some(Refusal::PlanOutdated)),
+                    Some(row) => self.retire_hub(row)?,
+                    // A catalog recovery kept the retirement of the hub, but not that of this row.
+                    None => {}
+                }
+                self.reserve_hub_id(&mut link);
+            }
+            LinkStep::Leave(()) => {
+                if let Some(mut row) = self.row(&link.hub)? {
+                    self.store_with_link(&mut row, None)?;
+                }
+                self.tx.remove(key(&link.hub))?;
+                return Ok(None);
+            }
+        }
+        self.tx.put(key(&link.hub), &link)?;
+        Ok(None)
+    }
+
+    fn reserve_hub_id(&mut self, link: &mut LinkRow) {
+        self.meta.hubs += 1;
+        self.next_backup_generation();
+        link.reserved = self.meta.hubs;
+        link.nodes.clear();
+    }
+
+    fn store_with_link(&mut self, row: &mut HubRow, config: Option<LinkConfig>) -> Loaded<()> {
+        if let Some(backup) = &mut row.backup {
+            (backup.generation, backup.link) = (self.next_backup_generation(), config.map(Box::new));
+        }
+        self.store(row)
+    }
+
+    fn promote_standby(&mut self, link: &LinkRow, promotion: &Promotion) -> Loaded<Option<Refusal>> {
+        let Promotion { hub, origin, adopted, founders, keep_days, lease_ms } = promotion;
+        if link.reserved == 0 || self.row(&link.hub)?.is_some() {
+            return Ok(Some(Refusal::Exists));
+        }
+        if u32::try_from(origin.cut.len()) != Ok(hub.partitions) || origin.lineage < 2 {
+            return Ok(Some(Refusal::Invalid));
+        }
+        // A standalone node is not registered, and its placements are implied.
+        let placed = if self.meta.nodes == 0 { 0 } else { origin.cut.len() };
+        let placements = vec![Placed { nodes: founders.clone() }; placed];
+        let command = CreateHub { name: link.hub.clone(), placements, ..hub.clone() };
+        if let Some(refusal) = self.check_definition(&command)?.or(self.cannot_place(&command)?) {
+            return Ok(Some(refusal));
+        }
+        let id = HubId(link.reserved);
+        let mut row = self.new_hub_row(id, &command)?;
+        row.origin = Some(origin.clone());
+        let backup = SetBackup { url: link.url.clone(), keep_days: *keep_days, ..SetBackup::default() };
+        self.configure_backup(&mut row, &backup);
+        self.restored_lease(id, &command, adopted, None)?;
+        let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: *lease_ms };
+        self.store_with_link(&mut row, Some(config))?;
+        self.meta.charter.get_or_insert_default().version += 1;
+        self.effects.push(Effect::Open(row.view()));
+        Ok(None)
+    }
+
+    fn retire_hub(&mut self, mut row: HubRow) -> Loaded<()> {
+        let (mut suffix, name) = (u64::from(row.number), row.name.clone());
+        while self.row(&row.name)?.is_some() || self.is_linked(&row.name)? {
+            row.name = format!("{name:.44}-retired-{suffix}");
+            suffix += 1;
+        }
+        self.tx.remove(rows::hub_key(&name))?;
+        row.deleted = Some(self.at.into());
+        self.meta.charter.get_or_insert_default().version += 1;
+        self.effects.push(Effect::Close(HubId(row.number)));
+        self.store_with_link(&mut row, None)
+    }
+}
