@@ -25,6 +25,8 @@ const TERMINATED: &str = "OrchestrationTerminated";
 /// The first edition in which a failed instance keeps the events that it has not read, for a
 /// rewind.
 const UNREAD_KEPT_SINCE: u32 = 4;
+/// The first edition in which a recursive termination passes its reason to descendants.
+const REASON_PASSED_SINCE: u32 = 5;
 
 /// Creates an instance of an id that is free.
 pub(super) fn create(
@@ -110,6 +112,12 @@ pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loade
         failure.truncate();
     }
     let was_terminating = matches!(instance.status(), Status::Terminating(_));
+    let reason = match (recursive, was_terminating) {
+        // The instance may have finished with an output of its own before it saw the termination.
+        (true, true) => state.text(instance, Value::Output)?,
+        (true, false) => output.clone(),
+        (false, _) => None,
+    };
     instance.become_ended(ending, state.at);
     if was_terminating {
         state.end_termination(instance)?;
@@ -131,7 +139,7 @@ pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loade
     state.tell_end(instance, ending, (output.as_deref(), failure.as_ref()))?;
     tell_parent(state, instance, ending, output, failure)?;
     asking::release_section(state, instance)?;
-    leave_open_work(state, instance, recursive);
+    leave_open_work(state, instance, recursive, reason);
     state.store(instance)?;
     state.changed(instance);
     Ok(())
@@ -178,7 +186,7 @@ pub(super) fn send_child_ended(
 }
 
 /// Hands what the execution left open to a sweep, if there is anything.
-fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool) {
+fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool, reason: Option<String>) {
     let waiting = instance.row.inbox.take().is_some_and(|inbox| inbox.length() > 0);
     let row = &mut instance.row;
     let open = row.open_activities > 0 || row.open_timers > 0;
@@ -188,25 +196,32 @@ fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool) 
     row.open_calls = 0;
     row.start_timer = false;
     let (execution, inbox) = (row.number, if waiting { row.life } else { 0 });
-    let of_children = if recursive { sweep_of_children(instance) } else { None };
+    let of_children = if recursive { sweep_of_children(state, instance, reason) } else { None };
     if open || waiting || of_children.is_some() {
         state.leave_to_sweep(instance, SweepRow { execution, inbox, ..of_children.unwrap_or_default() });
     }
 }
 
 /// Passes a recursive termination on, through an instance that has ended before it came.
-pub(super) fn terminate_children(state: &mut State, instance: &mut Instance) -> Loaded<()> {
-    let Some(sweep) = sweep_of_children(instance).filter(|_| !instance.row.passed_on) else { return Ok(()) };
+pub(super) fn terminate_children(
+    state: &mut State,
+    instance: &mut Instance,
+    reason: Option<String>,
+) -> Loaded<()> {
+    let Some(sweep) = sweep_of_children(state, instance, reason).filter(|_| !instance.row.passed_on) else {
+        return Ok(());
+    };
     state.leave_to_sweep(instance, sweep);
     instance.row.passed_on = true;
     state.store(instance)
 }
 
 /// What terminates the children of an instance; `None`: it has none.
-fn sweep_of_children(instance: &Instance) -> Option<SweepRow> {
+fn sweep_of_children(state: &State, instance: &Instance, reason: Option<String>) -> Option<SweepRow> {
     let row = &instance.row;
     let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
     sweep.set_children(ChildrenFate::Terminated);
+    sweep.reason = reason.filter(|_| state.edition >= REASON_PASSED_SINCE);
     instance.has_children().then_some(sweep)
 }
 

@@ -187,7 +187,7 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
         return Ok(());
     }
     if instance.is_ended() && message.recursive {
-        lifecycle::terminate_children(state, &mut instance)?;
+        lifecycle::terminate_children(state, &mut instance, message.output.clone())?;
     }
     terminate::terminate(state, &mut instance, message.output.clone(), message.recursive)?;
     if message.parent.is_some() {

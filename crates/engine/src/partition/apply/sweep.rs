@@ -132,7 +132,7 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
             continue;
         }
         let rows = state.tx.range(&Range { from, ..all })?;
-        rows.iter().try_for_each(|(_, bytes)| terminate_child(state, decode(bytes)))?;
+        rows.iter().try_for_each(|(_, bytes)| terminate_child(state, decode(bytes), sweep.reason.clone()))?;
         if let Some((last, _)) = rows.last() {
             sweep.after = last.clone().into_bytes();
         }
@@ -143,18 +143,19 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
         page.left -= rows.len();
     }
     sweep.after = Bytes::new();
+    sweep.reason = None;
     sweep.set_children(ChildrenFate::Left);
     Ok(true)
 }
 
-fn terminate_child(state: &mut State, row: ChildRow) -> Loaded<()> {
+fn terminate_child(state: &mut State, row: ChildRow, reason: Option<String>) -> Loaded<()> {
     // One that has ended may have children that have not.
     let is_there = row.standing() != ChildStatus::Removed;
     let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_there) else { return Ok(()) };
     let message = TerminateInstance {
         instance: row.child,
         parent: Some(row.parent),
-        output: None,
+        output: reason,
         recursive: !mutants::active(mutants::RECURSION_STOPS_AT_CHILDREN),
     };
     state.send(&child, MessageBody::TerminateInstance(message))

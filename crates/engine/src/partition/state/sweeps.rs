@@ -34,6 +34,9 @@ pub(crate) struct SweepRow {
     /// The instance's family, where its earlier children are meant too; 0: they are not.
     #[prost(uint64, tag = "9")]
     pub(crate) family: u64,
+    /// The termination reason, until every child has been sent it.
+    #[prost(string, optional, tag = "200")]
+    pub(crate) reason: Option<String>,
 }
 
 impl Row for SweepRow {}
