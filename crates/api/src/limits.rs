@@ -24,6 +24,20 @@ pub struct HubLimits {
     pub activities: Vec<ActivityLimit>,
     /// Largest work item for workers whose own limit is unknown. If null, `work.item_bytes_max` applies.
     pub max_work_item: Option<String>,
+    /// Policy for a start with the ID of a finished instance.
+    pub id_reuse_policy: IdReusePolicy,
+}
+
+/// What happens when a gRPC client, an entity or a parent starts an orchestration with a finished instance's ID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IdReusePolicy {
+    /// The setting `hubs.id_reuse_policy` applies.
+    Inherit,
+    /// The start is rejected.
+    Reject,
+    /// The finished instance and its history are replaced.
+    ReplaceFinished,
 }
 
 /// Cluster-wide limits on all versions of an activity.
@@ -60,6 +74,9 @@ pub struct LimitChange {
     /// Largest work item for workers whose own limit is unknown, from `1MiB` to `256MiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_work_item: Option<String>,
+    /// Policy for a start with the ID of a finished instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id_reuse_policy: Option<IdReusePolicy>,
     /// First remove the activity's limits or, without an activity, the work item limit.
     #[serde(default)]
     pub clear: bool,

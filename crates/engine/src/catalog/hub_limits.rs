@@ -23,6 +23,21 @@ pub struct HubLimits {
     /// Largest work item for workers whose own limit is unknown.
     #[prost(uint32, optional, tag = "3")]
     pub item_bytes_max: Option<u32>,
+    /// Overrides `hubs.id_reuse_policy`.
+    #[prost(enumeration = "IdReuse", tag = "200")]
+    pub id_reuse: i32,
+}
+
+/// A hub's policy for a start with the id of a finished instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum IdReuse {
+    /// Each node's setting applies.
+    Inherit = 0,
+    /// Reject the start.
+    Reject = 1,
+    /// Replace the finished instance.
+    ReplaceFinished = 2,
 }
 
 /// Cluster-wide limits on all versions of one activity.
@@ -75,6 +90,9 @@ pub struct SetLimits {
     /// First removes the activity's limits or, without an activity, the work item limit.
     #[prost(bool, tag = "4")]
     pub clear: bool,
+    /// See [`HubLimits::id_reuse`]. `clear` does not affect it.
+    #[prost(enumeration = "IdReuse", optional, tag = "200")]
+    pub id_reuse: Option<i32>,
 }
 
 impl HubLimits {
@@ -93,6 +111,7 @@ impl HubLimits {
             None => {}
         }
         next.item_bytes_max = command.item_bytes_max.or(next.item_bytes_max);
+        next.id_reuse = command.id_reuse.unwrap_or(next.id_reuse);
         next.version += u64::from(next != *self);
         (next.activities.len() <= LIMITED_ACTIVITIES_MAX).then_some(next)
     }
@@ -118,6 +137,11 @@ impl SetLimits {
     /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
     pub(super) fn audit_text(&self) -> (String, String, String) {
         let activity = self.activity.as_ref();
+        let id_reuse = match self.id_reuse() {
+            IdReuse::Inherit => "inherit",
+            IdReuse::Reject => "reject",
+            IdReuse::ReplaceFinished => "replace_finished",
+        };
         let parts = [
             activity.map(|it| format!("activity {}", it.name)),
             self.clear.then(|| "clear".to_owned()),
@@ -125,6 +149,7 @@ impl SetLimits {
             activity.and_then(|it| it.rate).map(|rate| format!("rate {}/{}s", rate.starts, rate.seconds)),
             activity.and_then(|it| it.timeout_ms).map(|millis| format!("timeout {millis}ms")),
             self.item_bytes_max.map(|bytes| format!("max-work-item {bytes}B")),
+            self.id_reuse.map(|_| format!("id-reuse-policy {id_reuse}")),
         ];
         ("set-limits".to_owned(), self.hub.clone(), parts.into_iter().flatten().collect::<Vec<_>>().join(" "))
     }

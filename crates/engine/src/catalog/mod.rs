@@ -48,7 +48,9 @@ pub use credentials::{
 };
 pub use effect::{Effect, Effects, HubView, NodeView, PlacementView, Refusal, ReplicaView, Reply};
 pub use fences::{FENCES_SINCE, NoteSeedSet, RaiseFences};
-pub use hub_limits::{ActivityLimit, HubLimits, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits};
+pub use hub_limits::{
+    ActivityLimit, HubLimits, IdReuse, LIMITED_ACTIVITIES_MAX, LIMITS_SINCE, Rate, SetLimits,
+};
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
     LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,

@@ -375,6 +375,9 @@ pub struct CompleteOrchestrationTurn {
     /// The [`LockWay`] on which its lock requests begin. Set by the leader, from edition 4 on.
     #[prost(enumeration = "LockWay", tag = "11")]
     pub lock_way: i32,
+    /// Its sub-orchestrations may replace any finished instance with their id. From edition 5.
+    #[prost(bool, tag = "200")]
+    pub replaces_finished: bool,
 }
 
 /// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large

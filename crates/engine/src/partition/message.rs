@@ -120,6 +120,9 @@ pub struct StartChild {
     /// W3C trace context.
     #[prost(message, optional, tag = "8")]
     pub trace: Option<TraceContext>,
+    /// Replace a finished instance with this id, even if it is not a child of `parent`.
+    #[prost(bool, tag = "200")]
+    pub replaces_finished: bool,
 }
 
 /// A sub-orchestration's end, told to its parent.

@@ -209,7 +209,8 @@ impl World {
             events_processed: self.dice.chance(20).then(|| i32::try_from(self.dice.below(4)).unwrap()),
             actions,
             custom_status: self.text(),
-            trace: None,
+            replaces_finished: count == 3,
+            ..CompleteOrchestrationTurn::default()
         }))
     }
 

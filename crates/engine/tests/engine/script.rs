@@ -271,6 +271,7 @@ impl Script {
             events_processed: words.get("processed").map(|count| count.parse().unwrap()),
             actions: actions.map(|text| words::action(text, now)).collect(),
             custom_status: words.get("status"),
+            replaces_finished: words.get("reuse").is_some(),
             trace: None,
         })
     }

@@ -53,7 +53,8 @@ pub(super) async fn start(
         Some(_) | None => call.fresh_id(),
     };
     let left = request.orchestration_id_reuse_policy.take_if(|policy| policy.action == LEAVE);
-    let command = Command::StartOrchestration(StartOrchestration {
+    let has_policy = left.is_some() || request.orchestration_id_reuse_policy.is_some();
+    let mut start = StartOrchestration {
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
         execution,
@@ -66,12 +67,16 @@ pub(super) async fn start(
             // It looks like the later policy, which would replace what has one of the statuses.
             Some(policy) if policy.action == REFUSE && call.is_go() => None,
             Some(policy) => Some(reuse_policy(policy)?),
-            None if left.is_some() => None,
-            None => reuse_unsaid(call.shared.node.config().hubs.id_reuse_policy),
+            None => None,
         },
         trace: request.parent_trace_context.and_then(convert::trace),
-    });
-    match call.ask(&instance, command).await? {
+    };
+    let hub = call.hub().await?;
+    if !has_policy {
+        start.reuse = reuse_unsaid(call.shared.node.id_reuse_policy(&hub));
+    }
+    let reply = hub.ask(&instance, Command::StartOrchestration(start)).await;
+    match reply.map_err(|error| status::unavailable(&error))? {
         // A start that is sent again is known by its execution id, and its caller has given that to another too.
         Reply::Started { instance: other, .. } if other != instance => {
             Err(status::unavailable(&Unavailable::Unknown))

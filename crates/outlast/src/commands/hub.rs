@@ -61,7 +61,7 @@ pub(crate) enum Hub {
         #[command(flatten)]
         placing: Placing,
     },
-    /// Show or change the activity limits and the work item size limit of a task hub
+    /// Show or change the activity limits, work item size limit and ID reuse policy of a task hub
     Limit(Limit),
     /// Restore task hubs from their backup to a point in time. They start frozen
     Restore(RestoreHubs),

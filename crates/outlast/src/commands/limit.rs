@@ -28,6 +28,9 @@ pub(crate) struct Limit {
     /// Largest work item for workers whose own limit is unknown, such as 64MiB. Raise their gRPC limit first
     #[arg(long, value_name = "SIZE", conflicts_with = "activity")]
     max_work_item: Option<String>,
+    /// Starts with the ID of a finished instance: reject, replace_finished, or inherit the node setting
+    #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = parse_id_reuse)]
+    id_reuse_policy: Option<api::IdReusePolicy>,
     /// First remove the activity's limits or, without --activity, the work item limit
     #[arg(long)]
     clear: bool,
@@ -41,16 +44,35 @@ const COLUMNS: &[Column<api::ActivityLimit>] = &[
     column("TIMEOUT", |it, _| cell::plain(&it.timeout)),
 ];
 
+fn parse_id_reuse(text: &str) -> Result<api::IdReusePolicy, &'static str> {
+    serde_json::from_value(text.to_ascii_lowercase().replace('-', "_").into())
+        .map_err(|_| "use reject, replace_finished or inherit")
+}
+
 impl Limit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, activity, max_concurrent, rate, timeout, max_work_item, clear } = self;
-        let change = api::LimitChange { activity, max_concurrent, rate, timeout, max_work_item, clear };
+        let Self { name, activity, max_concurrent, rate, timeout, max_work_item, id_reuse_policy, clear } =
+            self;
+        let change = api::LimitChange {
+            activity,
+            max_concurrent,
+            rate,
+            timeout,
+            max_work_item,
+            id_reuse_policy,
+            clear,
+        };
         let is_query = change == api::LimitChange::default();
         let request = if is_query { api::show_limits(&name) } else { api::set_limits(&name, &change) };
         let limits = Client::of(global).send(request).await?;
         output::show_list(&limits, "activities", &limits.activities, COLUMNS, global)?;
         let size = limits.max_work_item.as_deref().unwrap_or("not set, so work.item_bytes_max applies");
         global.hint(&format!("work item limit: {size}"));
+        global.hint(match limits.id_reuse_policy {
+            api::IdReusePolicy::Inherit => "ID reuse policy: not set, so hubs.id_reuse_policy applies",
+            api::IdReusePolicy::Reject => "ID reuse policy: reject",
+            api::IdReusePolicy::ReplaceFinished => "ID reuse policy: replace_finished",
+        });
         Ok(Exit::Done)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::catalog::{ActivityLimit, HubView, LIMITED_ACTIVITIES_MAX, Rate, SetLimits};
+use engine::catalog::{ActivityLimit, HubView, IdReuse, LIMITED_ACTIVITIES_MAX, Rate, SetLimits};
 use engine::limits::NAME_BYTES_MAX;
 
 use super::AdminError;
@@ -42,8 +42,18 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
         Some(name) => Some(ActivityLimit { name: name.clone(), ..limit }),
     };
     let size = change.max_work_item.as_deref().map(|text| parse_item_bytes("max_work_item", text));
-    let command =
-        SetLimits { hub: hub.name.clone(), activity, item_bytes_max: size.transpose()?, clear: change.clear };
+    let id_reuse = change.id_reuse_policy.map(|policy| match policy {
+        api::IdReusePolicy::Inherit => IdReuse::Inherit,
+        api::IdReusePolicy::Reject => IdReuse::Reject,
+        api::IdReusePolicy::ReplaceFinished => IdReuse::ReplaceFinished,
+    });
+    let command = SetLimits {
+        hub: hub.name.clone(),
+        activity,
+        item_bytes_max: size.transpose()?,
+        clear: change.clear,
+        id_reuse: id_reuse.map(i32::from),
+    };
     match hub.limits.after(&command) {
         Some(_) => Ok(command),
         None => invalid(format!(
@@ -95,6 +105,11 @@ pub fn describe(hub: &HubView) -> api::HubLimits {
         schema: api::SCHEMA,
         hub: hub.name.clone(),
         activities: activities.collect(),
+        id_reuse_policy: match hub.limits.id_reuse() {
+            IdReuse::Inherit => api::IdReusePolicy::Inherit,
+            IdReuse::Reject => api::IdReusePolicy::Reject,
+            IdReuse::ReplaceFinished => api::IdReusePolicy::ReplaceFinished,
+        },
         max_work_item: hub.limits.item_bytes_max.map(|bytes| Value::Bytes(bytes.into()).to_string()),
     }
 }

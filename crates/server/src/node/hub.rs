@@ -56,6 +56,8 @@ pub struct Hub {
     pub(super) disk_room: Arc<DiskRoom>,
     /// Bytes that are left of [`FILTERS_BYTES_MAX`].
     pub(super) filters_room: Arc<Semaphore>,
+    /// The hub's own id reuse policy, with the version of the limits that it came from.
+    pub(super) id_reuse: std::sync::Mutex<(u64, engine::catalog::IdReuse)>,
 }
 
 /// Of the filters of all workers of a hub at one node: enough for 10,000 that name 100 functions each.

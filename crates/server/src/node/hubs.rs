@@ -637,6 +637,7 @@ impl Node {
             unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
             gateway: Arc::clone(self.gateway()),
             disk_room: Arc::clone(&self.disk_room),
+            id_reuse: (view.limits.version, view.limits.id_reuse()).into(),
             filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Before anything leads: others answer to that at once.

@@ -1,9 +1,9 @@
 //! Changes a hub's limits, and refuses events and signals that exceed its workers' size limit.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{self, HubView, SetLimits};
+use engine::catalog::{self, HubView, IdReuse, SetLimits};
 use engine::id::InstanceId;
 use engine::partition::command::Command;
 use prost::Message as _;
@@ -11,6 +11,7 @@ use prost::Message as _;
 use super::access::audited;
 use super::hubs::to_its_end;
 use super::{Hub, HubError, Node};
+use crate::config::IdReusePolicy;
 use crate::dispatch::{SizeCheck, WorkerCoverage};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
@@ -85,9 +86,23 @@ impl Node {
         .await
     }
 
+    /// The hub's own id reuse policy, or else this node's setting.
+    pub fn id_reuse_policy(&self, hub: &Hub) -> IdReusePolicy {
+        let (_, policy) = *hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
+        match policy {
+            IdReuse::Inherit => self.config.hubs.id_reuse_policy,
+            IdReuse::Reject => IdReusePolicy::Reject,
+            IdReuse::ReplaceFinished => IdReusePolicy::ReplaceFinished,
+        }
+    }
+
     pub(super) fn apply_limits(&self, view: &HubView) {
         if let Some(hub) = self.hub_here(view.id).filter(|_| view.limits.version > 0) {
             hub.dispatch().set_limits(&view.limits);
+            let mut id_reuse = hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
+            if view.limits.version > id_reuse.0 {
+                *id_reuse = (view.limits.version, view.limits.id_reuse());
+            }
         }
     }
 }

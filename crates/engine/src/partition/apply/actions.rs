@@ -49,7 +49,7 @@ pub(super) fn perform_all(
     turn: &command::CompleteOrchestrationTurn,
     addition: &mut Addition,
 ) -> Loaded<Outcome> {
-    let (actions, lock_way) = (&turn.actions, turn.lock_way());
+    let (actions, lock_way, replaces_finished) = (&turn.actions, turn.lock_way(), turn.replaces_finished);
     let refusal =
         refusal(state.edition, actions).or_else(|| asking::refusal(state.edition, instance, actions));
     if let Some(failure) = refusal {
@@ -69,7 +69,8 @@ pub(super) fn perform_all(
     };
     for action in actions {
         let Some(kind) = &action.kind else { continue };
-        perform(state, instance, &mut Step { id: action.id, listener, lock_way, addition }, kind)?;
+        let mut step = Step { id: action.id, listener, lock_way, replaces_finished, addition };
+        perform(state, instance, &mut step, kind)?;
     }
     Ok(outcome)
 }
@@ -190,6 +191,7 @@ struct Step<'a> {
     id: i32,
     listener: Listener,
     lock_way: LockWay,
+    replaces_finished: bool,
     addition: &'a mut Addition,
 }
 
@@ -288,7 +290,7 @@ fn create_child(
     step.addition.push(&confirmation(state.at, step.id, created));
     let problem = match InstanceId::parse_in(state.edition, &child) {
         Ok(_) if EntityId::is_meant(&child) => "ids of the form @name@key belong to entities".to_owned(),
-        Ok(id) => return start_child(state, instance, (step.id, id), action),
+        Ok(id) => return start_child(state, instance, step, &id, action),
         Err(problem) => problem.to_string(),
     };
     let message = format!("the sub-orchestration {} cannot be created: {problem}", child.escape_debug());
@@ -301,7 +303,8 @@ fn create_child(
 fn start_child(
     state: &mut State,
     instance: &mut Instance,
-    (task_id, child): (i32, InstanceId),
+    step: &Step,
+    child: &InstanceId,
     action: &CreateSubOrchestration,
 ) -> Loaded<()> {
     let task = state.next_task();
@@ -310,7 +313,7 @@ fn start_child(
         execution: instance.row.execution.clone(),
         name: instance.row.name.clone(),
         version: instance.row.version.clone(),
-        task: task_id,
+        task: step.id,
         term: task.by.term,
         index: task.by.index,
         ordinal: task.ordinal,
@@ -327,6 +330,7 @@ fn start_child(
         input: action.input.clone(),
         tags: action.tags.clone(),
         trace: action.parent_trace_context.clone(),
+        replaces_finished: step.replaces_finished,
     };
-    state.send(&child, MessageBody::StartChild(message))
+    state.send(child, MessageBody::StartChild(message))
 }

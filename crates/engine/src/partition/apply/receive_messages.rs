@@ -11,7 +11,7 @@ use crate::event::{
 use crate::id::{InstanceId, LogId, PartitionId};
 use crate::partition::apply::entities::{self, asking, locking};
 use crate::partition::apply::lifecycle::{self, Reach};
-use crate::partition::apply::{event, rewind, terminate};
+use crate::partition::apply::{event, rewind, start_orchestration, terminate};
 use crate::partition::command::{
     ChildEnded, Message, MessageBody, Parent, PurgeInstance, ReceiveMessages, SendEvent, StartChild,
     TerminateInstance,
@@ -97,7 +97,13 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
 pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(&message.instance) else { return Ok(()) };
     let mut family = None;
-    if let Some(mut existing) = state.instance(&id)? {
+    let mut found = state.instance(&id)?;
+    if let Some(unrelated) =
+        found.take_if(|it| message.replaces_finished && it.is_ended() && !is_child_of(it, &message.parent))
+    {
+        start_orchestration::replace(state, unrelated)?;
+    }
+    if let Some(mut existing) = found {
         if is_child_of(&existing, &message.parent) && state.edition >= TERMINATION_HASTENED_SINCE {
             terminate::finish(state, &mut existing)?;
         }

@@ -2,13 +2,14 @@
 //!
 //! `Hub::answer` forwards them to the partition and handles failures to do so.
 
-use engine::event::FailureDetails;
+use engine::event::{ActionKind, FailureDetails};
 use engine::id::InstanceId;
 use engine::limits::{TURN_BYTES_MAX, VALUE_BYTES_MAX};
 use engine::partition::command::{ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn};
 use engine::partition::effect::{Refusal, Reply};
 use outlast_proto::durable_task as proto;
 use prost::Message;
+use server::config::IdReusePolicy;
 use server::dispatch::{Invalid, Task, Token};
 use server::node::Hub;
 use server::observe::codes;
@@ -19,10 +20,13 @@ use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{turn, unregistered};
 use crate::grpc::call::Call;
+use crate::grpc::serve::Shared;
 use crate::grpc::status;
 
 /// Of what a worker said, so much stands in a refusal, which travels in a header.
 pub(super) const SAID_CHARS_MAX: usize = 1_000;
+/// First edition in which the id reuse policy covers sub-orchestrations.
+const CHILD_REUSE_SINCE: u32 = 5;
 
 /// An activity's outcome.
 pub(in crate::grpc) async fn complete_activity(
@@ -106,7 +110,7 @@ pub(in crate::grpc) async fn complete_turn(
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
     go::find_in_turn(&hub, &call.latest, &mut answer);
-    match settle_turn(&call.shared.parts, &hub, answer).await {
+    match settle_turn(&call.shared, &hub, answer).await {
         // From 1.13 on it ends its stream when a turn is refused, and every activity that it is doing would run again.
         Err(why) if call.is_python() && status::is_stale(&why) => Ok(proto::CompleteTaskResponse {}),
         settled => told(&call, &hub, settled),
@@ -125,14 +129,14 @@ pub(super) fn told(
 /// Brings a turn's answer to its partition; returns once it is durable, or kept until its other parts
 /// are there.
 pub(super) fn settle_turn(
-    parts: &Parts,
+    shared: &Shared,
     hub: &Hub,
     answer: TurnAnswer,
 ) -> impl Future<Output = Result<(), Status>> {
-    settle(hub, check_turn(parts, hub, answer))
+    settle(hub, check_turn(shared, hub, answer))
 }
 
-fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
+fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
     if answer.completion_token.is_empty() {
         return Err(unnamed(hub, &answer));
     }
@@ -146,12 +150,16 @@ fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
         hub.abandoned(&token);
         return Ok(None);
     }
-    let Some((answer, bytes)) = whole(parts, hub, &token, answer)? else { return Ok(None) };
+    let Some((answer, bytes)) = whole(&shared.parts, hub, &token, answer)? else { return Ok(None) };
     if let Some(name) = unregistered::orchestration(&answer) {
         unregistered::pass_on(hub, &token, name);
         return Ok(None);
     }
     let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
+    let edition = shared.node.gateway().agreed().edition();
+    let replaces_finished = edition >= CHILD_REUSE_SINCE
+        && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
+        && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: token.instance.as_str().to_owned(),
         execution: token.execution.clone(),
@@ -163,6 +171,7 @@ fn check_turn(parts: &Parts, hub: &Hub, answer: TurnAnswer) -> Checked {
         actions: answer.actions,
         custom_status: answer.custom_status,
         trace: answer.trace,
+        replaces_finished,
         ..CompleteOrchestrationTurn::default()
     }));
     Ok(Some((token, command)))

@@ -64,7 +64,7 @@ pub(super) async fn settle(
         unregistered::pass_on(hub, &token, name);
         return Ok(());
     }
-    let outcome = kept(answer, shared.node.config().hubs.id_reuse_policy);
+    let outcome = kept(answer, shared.node.id_reuse_policy(hub));
     match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().edition(), outcome)) {
         Ok(outcome) => bring(hub, &token, outcome).await,
         Err(failure) => fail(hub, &token, failure).await,

@@ -292,7 +292,7 @@ async fn settle_turn(
     answer: TurnAnswer,
 ) -> (u64, Option<Refusal>) {
     let token = answer.completion_token.clone();
-    let settled = answers::settle_turn(&shared.parts, &hub, answer).await;
+    let settled = answers::settle_turn(&shared, &hub, answer).await;
     (number, settled.err().map(|status| refusal(token, &status)))
 }
 

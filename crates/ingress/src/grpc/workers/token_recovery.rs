@@ -69,7 +69,7 @@ async fn settle_skimmed(
         (Code::OutOfRange, Rpc::CompleteOrchestratorTask) => {
             let actions = vec![turn::failed(failure)];
             let answer = TurnAnswer { instance, actions, completion_token, ..TurnAnswer::default() };
-            answers::settle_turn(&call.shared.parts, hub, answer).await
+            answers::settle_turn(&call.shared, hub, answer).await
         }
         (Code::OutOfRange, _) => batch::fail(hub, &token, failure).await,
         // Overload or a stalled upload is not the item's fault, so it does not count as an attempt.

@@ -157,6 +157,8 @@ fn await_child(
             input: created.input.clone(),
             tags: created.tags.clone(),
             trace: created.parent_trace_context.clone(),
+            // A rewind must not remove an instance that has taken the id since.
+            replaces_finished: false,
         };
         let message = RewindChild { start, reason: reason.map(str::to_owned) };
         state.send(&child, MessageBody::RewindChild(message))?;

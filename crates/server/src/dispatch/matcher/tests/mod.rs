@@ -105,7 +105,7 @@ impl Table {
     }
 
     fn limit(&mut self, limit: ActivityLimit) {
-        self.board.set_limits(&HubLimits { version: 1, activities: vec![limit], item_bytes_max: None });
+        self.board.set_limits(&HubLimits { version: 1, activities: vec![limit], ..HubLimits::default() });
     }
 
     fn wait(&mut self, milliseconds: u64) {
