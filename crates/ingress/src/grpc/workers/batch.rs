@@ -35,8 +35,9 @@ pub(in crate::grpc) async fn complete(
     call: Call,
     answer: proto::EntityBatchResult,
 ) -> Result<proto::CompleteTaskResponse, Status> {
-    settle(&call.shared, &*call.hub().await?, answer).await?;
-    Ok(proto::CompleteTaskResponse {})
+    let hub = call.hub().await?;
+    let settled = settle(&call.shared, &hub, answer).await;
+    super::answers::told(&call, &hub, settled)
 }
 
 /// Brings a batch's outcome to its partition; returns once it is durable.
@@ -51,6 +52,10 @@ pub(super) async fn settle(
     if count > delivered {
         return Err(give_up(hub, &token, &format!("{count} results for {delivered} operations")));
     }
+    if let Some(name) = unregistered::entity(&answer) {
+        unregistered::pass_on(hub, &token, name);
+        return Ok(());
+    }
     if count == 0 || answer.requires_state || answer.failure_details.is_some() {
         // Nothing was done: another worker may do better, or this one later.
         if let Some(failure) = &answer.failure_details {
@@ -58,10 +63,6 @@ pub(super) async fn settle(
             tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, why, "a worker failed to run an entity batch");
         }
         hub.abandoned(&token);
-        return Ok(());
-    }
-    if let Some(name) = unregistered::entity(&answer) {
-        unregistered::pass_on(hub, &token, name);
         return Ok(());
     }
     let outcome = kept(answer, shared.node.id_reuse_policy(hub));

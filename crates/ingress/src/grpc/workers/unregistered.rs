@@ -2,7 +2,7 @@
 //!
 //! SDKs report that as an ordinary failure, which would be permanent although another worker may have the
 //! code. It is distinguished from user failures by the error type and the SDK's exact wording. For
-//! orchestrations, Java instead throws a null pointer exception at a known place outside user code.
+//! orchestrations, Java 1.5 instead throws a null pointer exception at a known place outside user code.
 
 use engine::event::{ActionKind, CompleteOrchestration};
 use outlast_proto::durable_task as proto;
@@ -15,7 +15,7 @@ use server::observe::codes;
 use super::wire::{ActivityAnswer, TurnAnswer};
 
 /// Work kind, unqualified error type, and the text before and after the task name.
-const SAID: [(Kind, &str, &str, &str); 11] = [
+const SAID: [(Kind, &str, &str, &str); 13] = [
     // Python
     (Kind::Turn, "OrchestratorNotRegisteredError", "A '", "' orchestrator was not registered."),
     (Kind::Activity, "ActivityNotRegisteredError", "Activity function named '", "' was not registered!"),
@@ -32,10 +32,16 @@ const SAID: [(Kind, &str, &str, &str); 11] = [
     (Kind::Batch, "EntityTaskNotFound", "No entity task named '", "' was found."),
     // Java
     (Kind::Activity, "IllegalStateException", "No activity task named '", "' is registered."),
+    (Kind::Batch, "IllegalStateException", "No entity named '", "' is registered."),
+    // Dapr's Java SDK
+    (Kind::Turn, "IllegalStateException", "No factory found for orchestrator: ", ""),
 ];
 
 /// The stack frame in which Java's worker dereferences a missing orchestration.
 const JAVA_LOOKS: &str = "com.microsoft.durabletask.TaskOrchestrationExecutor$ContextImplTask.processEvent(";
+
+/// How later Java workers begin their message for a missing orchestration. Advice follows the name.
+const JAVA_NO_FACTORY: &str = "No orchestration factory registered for orchestration type '";
 
 /// Extracts the unregistered task's name from an error.
 fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> {
@@ -58,6 +64,11 @@ pub(super) fn orchestration(answer: &TurnAnswer) -> Option<&str> {
     {
         return Some(NAME_UNSAID);
     }
+    if failure.error_type == "java.lang.IllegalStateException"
+        && failure.error_message.starts_with(JAVA_NO_FACTORY)
+    {
+        return Some(NAME_UNSAID);
+    }
     named(Kind::Turn, &failure.error_type, &failure.error_message)
 }
 
@@ -67,8 +78,11 @@ pub(super) fn activity(answer: &ActivityAnswer) -> Option<&str> {
     named(Kind::Activity, &failure.error_type, &failure.error_message)
 }
 
-/// The unregistered entity's name, if all operations failed for that reason.
+/// The unregistered entity's name, if the batch or all its operations failed for that reason.
 pub(super) fn entity(answer: &proto::EntityBatchResult) -> Option<&str> {
+    if let Some(failure) = &answer.failure_details {
+        return named(Kind::Batch, &failure.error_type, &failure.error_message);
+    }
     let mut names = answer.results.iter().map(|result| {
         let Some(ResultType::Failure(failure)) = &result.result_type else { return None };
         let failure = failure.failure_details.as_ref()?;

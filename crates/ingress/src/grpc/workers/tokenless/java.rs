@@ -7,16 +7,21 @@
 //! - It works sequentially, and after a rejected response it stops reading its stream without closing it.
 //!   Rejections are therefore not reported, and the work is redelivered.
 //! - It complains about pings.
+//! - It truncates a turn's time to milliseconds, and sets a timer again unless that time is after the due time.
+//!   Such a turn is dated to the next millisecond, in its token too, so the history records the same time.
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use engine::event::TimerFired;
+use engine::time::Timestamp;
 use outlast_proto::durable_task as proto;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use proto::work_item::Request;
-use server::dispatch::{NAME_UNSAID, PerKind, Task, Worker};
+use server::dispatch::{NAME_UNSAID, Task, Worker};
 use server::node::Hub;
 use server::peers::work::token_of;
 use tonic::Status;
@@ -32,6 +37,8 @@ const AT_ONCE: u32 = 1;
 // Field numbers of `orchestrator_service.proto`.
 const WORK_ITEM_ORCHESTRATOR: u32 = 1;
 const ORCHESTRATOR_PAST_EVENTS: u32 = 3;
+const ORCHESTRATOR_NEW_EVENTS: u32 = 4;
+const TIMER_FIRED: u32 = 13;
 const EVENT_SENT: u32 = 16;
 /// The key of `subOrchestrationInstanceCreated` (9), in the two bytes that the key of `eventSent` has.
 const CHILD_CREATED_KEY: [u8; 2] = [0xca, 0];
@@ -49,17 +56,27 @@ impl Java {
         if !speaks(call) {
             return None;
         }
-        if worker.slots == PerKind::default() {
-            worker.at_once = AT_ONCE;
+        match (worker.slots.turns, worker.slots.activities, worker.slots.batches) {
+            (0, 0, 0 | 1) => worker.at_once = AT_ONCE,
+            // Only entities run on a thread pool.
+            (0, 0, _) => (worker.slots.turns, worker.slots.activities) = (1, 1),
+            _ => {}
         }
         // Who has any says how many at once.
         Some(Self { hub: Arc::clone(hub), has_entities: worker.slots.batches != 0 })
     }
 
     /// A work item as the worker needs it. `None`: it would leave it lying, and it goes to another.
-    pub(in crate::grpc::workers) fn put_into(&self, item: Bytes) -> Option<Bytes> {
-        let Some(token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
-        let instance_id = self.hub.dispatch().sign(&token);
+    pub(in crate::grpc::workers) fn put_into(&self, mut item: Bytes) -> Option<Bytes> {
+        let Some(mut token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
+        if let Task::Turn { started_at, .. } = &mut token.task
+            && let Some(later) = time_after_timers(&item, *started_at)
+            && let Some(redated) = with_turn_time(&item, later)
+        {
+            (*started_at, item) = (later, redated);
+        }
+        let completion_token = self.hub.dispatch().sign(&token);
+        let instance_id = completion_token.clone();
         let request = match token.task {
             Task::Turn { .. } => Request::OrchestratorRequest(proto::OrchestratorRequest {
                 instance_id,
@@ -79,7 +96,7 @@ impl Java {
             }
         };
         // Of a field that is there twice, the last counts.
-        let id = proto::WorkItem { request: Some(request), ..proto::WorkItem::default() };
+        let id = proto::WorkItem { request: Some(request), completion_token };
         let mut whole = BytesMut::with_capacity(item.len() + id.encoded_len());
         whole.put(item);
         events_sent_are_children(&mut whole);
@@ -88,12 +105,32 @@ impl Java {
     }
 }
 
-fn events_sent_are_children(item: &mut BytesMut) {
-    let bytes: &[u8] = item;
+/// The next millisecond, if the turn delivers a timer that was due in the turn's own millisecond.
+fn time_after_timers(item: &[u8], started_at: Timestamp) -> Option<Timestamp> {
+    let truncated = Timestamp::new(started_at.seconds(), started_at.nanos() / 1_000_000 * 1_000_000);
+    let timers = event_fields(item, ORCHESTRATOR_NEW_EVENTS).filter(|field| field.number == TIMER_FIRED);
+    let mut due = timers.filter_map(|timer| TimerFired::decode(item.get(timer.value)?).ok()?.fire_at);
+    due.any(|due| Timestamp::from(due) >= truncated).then(|| truncated.plus(Duration::from_millis(1)))
+}
+
+fn with_turn_time(item: &[u8], time: Timestamp) -> Option<Bytes> {
+    let mut item = proto::WorkItem::decode(item).ok()?;
+    let Some(Request::OrchestratorRequest(turn)) = &mut item.request else { return None };
+    turn.new_events.first_mut()?.timestamp =
+        Some(prost_types::Timestamp { seconds: time.seconds(), nanos: time.nanos() });
+    Some(item.encode_to_vec().into())
+}
+
+/// The fields of all events in one of a turn's two lists.
+fn event_fields(bytes: &[u8], list: u32) -> impl Iterator<Item = Field> {
     let turns = fields(bytes, 0..bytes.len()).filter(|field| field.number == WORK_ITEM_ORCHESTRATOR);
-    let past = turns.flat_map(|turn| fields(bytes, turn.value));
-    let events = past.filter(|field| field.number == ORCHESTRATOR_PAST_EVENTS);
-    let kinds = events.flat_map(|event| fields(bytes, event.value));
+    let events =
+        turns.flat_map(move |turn| fields(bytes, turn.value)).filter(move |field| field.number == list);
+    events.flat_map(move |event| fields(bytes, event.value))
+}
+
+fn events_sent_are_children(item: &mut BytesMut) {
+    let kinds = event_fields(item, ORCHESTRATOR_PAST_EVENTS);
     let sent: Vec<usize> = kinds.filter(|kind| kind.number == EVENT_SENT).map(|kind| kind.key).collect();
     for key in sent {
         item[key..][..CHILD_CREATED_KEY.len()].copy_from_slice(&CHILD_CREATED_KEY);
@@ -162,6 +199,24 @@ mod tests {
         };
         let request = Some(Request::OrchestratorRequest(turn));
         BytesMut::from(&*proto::WorkItem { request, completion_token: "t".into() }.encode_to_vec())
+    }
+
+    #[test]
+    fn a_turn_is_dated_after_the_millisecond_of_its_timer() {
+        let fire_at = Some(prost_types::Timestamp { seconds: 7, nanos: 999_000_000 });
+        let event_type = Some(EventType::TimerFired(proto::TimerFiredEvent { fire_at, timer_id: 1 }));
+        let item = |timestamp| {
+            let started = proto::HistoryEvent { timestamp, ..Default::default() };
+            let fired = proto::HistoryEvent { event_type: event_type.clone(), ..Default::default() };
+            let turn = proto::OrchestratorRequest { new_events: vec![started, fired], ..Default::default() };
+            proto::WorkItem { request: Some(Request::OrchestratorRequest(turn)), ..Default::default() }
+                .encode_to_vec()
+        };
+        let later = Timestamp::new(8, 0);
+        assert_eq!(time_after_timers(&item(fire_at), Timestamp::new(7, 999_999_999)), Some(later));
+        assert_eq!(time_after_timers(&item(fire_at), later), None);
+        let redated = item(Some(prost_types::Timestamp { seconds: 8, nanos: 0 }));
+        assert_eq!(with_turn_time(&item(fire_at), later).unwrap(), redated);
     }
 
     #[test]
