@@ -12,6 +12,7 @@ use tokio::runtime::{Builder, Runtime};
 pub mod auth;
 pub mod bind;
 mod calls;
+mod excerpt;
 pub mod grpc;
 pub mod http;
 mod membership;

@@ -15,12 +15,16 @@ use server::partition::messages::Unavailable;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
+use crate::excerpt::excerpt;
+
+/// Percent-encoding can triple a message, and clients discard a status whose trailers exceed 8 KiB.
+const MESSAGE_BYTES_MAX: usize = 2 << 10;
 /// The metadata entry with the register's code.
 pub(super) const CODE: &str = "outlast-code";
 
 /// A refusal of a kind that the register knows.
 pub(super) fn coded(kind: &codes::Code, code: Code, told: impl Into<String>) -> Status {
-    let mut status = Status::new(code, told);
+    let mut status = Status::new(code, excerpt(told.into(), MESSAGE_BYTES_MAX));
     status.metadata_mut().insert(CODE, MetadataValue::from_static(kind.id));
     status
 }
@@ -91,14 +95,18 @@ pub(super) fn hub(error: &HubError) -> Status {
 }
 
 /// A client's command was refused.
+///
+/// Go and Dapr programs match on "no such instance exists" and "orchestration instance already exists".
 pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
     match refusal {
         Refusal::InstanceNotFound => {
-            let told = format!("an instance with id {instance:?} was not found");
+            let told = format!("an instance with id {instance:?} was not found (no such instance exists)");
             coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, told)
         }
         Refusal::InstanceExists => {
-            let told = format!("an instance with id {instance:?} already exists");
+            let told = format!(
+                "an instance with id {instance:?} already exists (orchestration instance already exists)"
+            );
             coded(&codes::INSTANCE_EXISTS, Code::AlreadyExists, told)
         }
         Refusal::InboxFull => {

@@ -21,10 +21,14 @@ pub struct Problem {
     next: &'static str,
 }
 
+/// Bounds a detail that quotes the request.
+const DETAIL_BYTES_MAX: usize = 4 << 10;
+
 impl Problem {
     /// `detail` describes this occurrence, including the relevant values.
     pub fn new(code: &'static Code, detail: impl Into<String>) -> Self {
-        Self { code, detail: detail.into(), status: None, next: code.next }
+        let detail = crate::excerpt::excerpt(detail.into(), DETAIL_BYTES_MAX);
+        Self { code, detail, status: None, next: code.next }
     }
 
     /// Overrides the code's recommended action.
