@@ -18,6 +18,7 @@ use server::observe::codes;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
+use super::compression::InflatedShare;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, Refused};
@@ -83,7 +84,7 @@ impl Call {
     pub(super) async fn read<In: Message + Default>(
         &self,
         body: Incoming,
-    ) -> Result<Result<In, Box<Refused>>, Status> {
+    ) -> Result<Result<(In, InflatedShare), Box<Refused>>, Status> {
         let message = unary::read(body, &self.shared, self.rpc).await;
         self.is_still_known().map(|()| message)
     }

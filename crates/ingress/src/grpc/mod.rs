@@ -2,7 +2,7 @@
 //!
 //! - `serve`: listeners, health and reflection. `connection`: one HTTP/2 connection.
 //! - `service`: routing. [`rpc`](self): the methods and their permissions.
-//! - `unary`: unary bodies. `codec`: pre-encoded stream messages.
+//! - `unary`: unary bodies. `compression`: compressed requests. `codec`: pre-encoded stream messages.
 //! - `call`: handler context. `status`: error mapping.
 //! - `instances`, `entities`, `query`, `history`, `hubs`: client calls. `workers`: worker calls.
 //! - `check`: input validation. `convert`: type conversions.
@@ -12,6 +12,7 @@
 mod call;
 mod check;
 mod codec;
+mod compression;
 mod connection;
 mod convert;
 mod cursor;

@@ -84,9 +84,9 @@ pub(super) struct Shared {
     /// For large answers until they are read.
     pub(super) room: ResponseBudget,
     /// Bytes that clients' large messages may still take until they are whole.
-    pub(super) from_clients: Semaphore,
+    pub(super) from_clients: Arc<Semaphore>,
     /// The same of workers': no client shall make them do their work again.
-    pub(super) from_workers: Semaphore,
+    pub(super) from_workers: Arc<Semaphore>,
 }
 
 impl Shared {
@@ -136,8 +136,8 @@ pub async fn serve(
         handled,
         parts: Parts::default(),
         room: ResponseBudget::new(SHORT_BYTES_MAX),
-        from_clients: Semaphore::new(options.arriving_bytes_max),
-        from_workers: Semaphore::new(options.arriving_bytes_max),
+        from_clients: Arc::new(Semaphore::new(options.arriving_bytes_max)),
+        from_workers: Arc::new(Semaphore::new(options.arriving_bytes_max)),
     });
     let service = TaskHubService {
         shared: Arc::clone(&shared),

@@ -205,7 +205,7 @@ impl Caller {
             // Pinned, because each hand that a future goes through keeps room for a copy of it.
             let answered = pin!(async {
                 let call = Call::begin(asker, metadata).await?;
-                let message = match call.read(body).await? {
+                let (message, _share) = match call.read(body).await? {
                     Ok(message) => message,
                     Err(refused) => {
                         return Ok((Box::pin(token_recovery::settle(call, refused)).await?, None, None));
@@ -244,7 +244,7 @@ impl Caller {
         Answering: Future<Output = Result<Body, Status>> + Send + 'static,
     {
         self.streamed_by(move |call, body| async move {
-            let message = call.read(body).await?.map_err(|refused| refused.status)?;
+            let (message, _share) = call.read(body).await?.map_err(|refused| refused.status)?;
             handler(call, message).await
         })
     }

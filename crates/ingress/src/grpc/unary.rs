@@ -20,6 +20,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
+use super::compression::{self, InflatedShare};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
@@ -43,16 +44,26 @@ pub(super) async fn read<In: Message + Default>(
     mut body: Incoming,
     shared: &Shared,
     rpc: Rpc,
-) -> Result<In, Box<Refused>> {
+) -> Result<(In, InflatedShare), Box<Refused>> {
     let mut gathered = Gathered::default();
-    let whole = gathered.fill(&mut body, shared, rpc).await;
-    let message = whole.and_then(|()| gathered.message()).and_then(|message| {
-        message_limit::check_call(message, rpc)?;
-        In::decode(message)
-            .or_else(|error| In::decode(invalid_utf8::mended(message, rpc).ok_or(error)?.as_slice()))
-            .map_err(|error| unreadable(&format!("decode the request: {error}")))
+    let inflated = gathered.fill(&mut body, shared, rpc).await;
+    let message = inflated.and_then(|inflated| match inflated {
+        Some((message, share)) => Ok((decode(&message, rpc)?, share)),
+        None => Ok((decode(gathered.message()?, rpc)?, InflatedShare::default())),
     });
     message.map_err(|status| Box::new(Refused { status, begun: gathered.into_bytes(), rest: body }))
+}
+
+fn decode<In: Message + Default>(message: &[u8], rpc: Rpc) -> Result<In, Status> {
+    message_limit::check_call(message, rpc)?;
+    In::decode(message)
+        .or_else(|error| In::decode(invalid_utf8::mended(message, rpc).ok_or(error)?.as_slice()))
+        .map_err(|error| unreadable(&format!("decode the request: {error}")))
+}
+
+/// Whether the message with this prefix is compressed.
+pub(super) fn is_compressed(prefix: &[u8]) -> bool {
+    prefix.first() == Some(&1)
 }
 
 /// The next message of a worker's stream; `None`: it has ended. `ahead`: what has come beyond the one before. A worker
@@ -70,6 +81,9 @@ pub(super) async fn read_on(
     loop {
         let is_whole = gathered.take_from(ahead);
         gathered.check(shared.options.message_bytes_max)?;
+        if is_compressed(gathered.bytes()) {
+            return Err(compression::unsupported());
+        }
         if is_whole {
             break;
         }
@@ -161,19 +175,26 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Takes all of a body in.
-    async fn fill(&mut self, body: &mut Incoming, shared: &Shared, rpc: Rpc) -> Result<(), Status> {
-        let mut room = Reservation::of(if rpc.action() == Action::Work {
-            &shared.from_workers
-        } else {
-            &shared.from_clients
-        });
+    /// Reads the whole body. If its message is compressed, returns it decompressed.
+    async fn fill(
+        &mut self,
+        body: &mut Incoming,
+        shared: &Shared,
+        rpc: Rpc,
+    ) -> Result<Option<(Vec<u8>, InflatedShare)>, Status> {
+        let budget = if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients };
+        let mut room = Reservation::of(budget);
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;
             room.hold(self.bytes().len())?;
         }
-        Ok(())
+        if !is_compressed(self.bytes()) {
+            return Ok(None);
+        }
+        Box::pin(compression::inflate(self.message()?, shared.options.message_bytes_max, budget))
+            .await
+            .map(Some)
     }
 
     /// Takes as much of `ahead` as belongs to this message; whether that is whole then.
@@ -206,10 +227,8 @@ impl Gathered {
     /// Refuses what can never become a message, before more of it is taken in.
     fn check(&self, bytes_max: usize) -> Result<(), Status> {
         let Some(announced) = announced(self.bytes()) else { return Ok(()) };
-        if self.bytes()[0] != 0 {
-            // What the protocol says for this; INTERNAL would be tried again.
-            let told = "the message is compressed, but no compression was negotiated";
-            return Err(status::coded(&codes::CONTENT_TYPE, Code::Unimplemented, told));
+        if self.bytes()[0] > 1 {
+            return Err(compression::unsupported());
         }
         if announced > bytes_max {
             let told = format!("the message has {announced} bytes, exceeding the limit of {bytes_max}");
@@ -364,7 +383,7 @@ mod tests {
             (&[b"".as_slice()] as &[&[u8]], Code::Internal),
             (&[b"\0\0\0\0\x03ab"], Code::Internal),
             (&[b"\0\0\0\0\x01ab"], Code::Internal),
-            (&[b"\x01\0\0\0\x01a"], Code::Unimplemented),
+            (&[b"\x02\0\0\0\x01a"], Code::Unimplemented),
             (&[b"\0\0\0\0\x41"], Code::OutOfRange),
         ] {
             assert_eq!(gathered(pieces), Err(code), "{pieces:?}");
@@ -372,8 +391,8 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_compressed_or_too_large_is_refused_with_a_code() {
-        for (prefix, code) in [(b"\x01\0\0\0\x01", "OL-2022"), (b"\0\0\0\0\x41", "OL-2020")] {
+    fn a_message_with_an_unknown_flag_or_too_large_is_refused_with_a_code() {
+        for (prefix, code) in [(b"\x02\0\0\0\x01", "OL-2022"), (b"\0\0\0\0\x41", "OL-2020")] {
             let mut gathered = Gathered::default();
             gathered.add(Bytes::from_static(prefix));
             let refusal = gathered.check(BYTES_MAX).unwrap_err();

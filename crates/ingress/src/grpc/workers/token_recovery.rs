@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use engine::id::InstanceId;
+use hyper::body::Incoming;
 use outlast_proto::durable_task::CompleteTaskResponse;
 use server::node::Hub;
 use server::observe::codes;
@@ -15,20 +16,28 @@ use super::message_limit::first_field;
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{answers, batch, tokenless, turn};
 use crate::grpc::call::Call;
+use crate::grpc::compression::{Inflater, STEP_BYTES};
 use crate::grpc::rpc::Rpc;
+use crate::grpc::serve::Options;
 use crate::grpc::unary::{self, PREFIX_BYTES, Refused};
 
 /// Upper bound on the length of a token or instance id.
 const NAME_BYTES_MAX: usize = 4_096;
+/// How far a compressed response is expanded in search of its token.
+const INFLATED_BYTES_MAX: usize = 256 << 20;
 
 /// Fails or redelivers the work item of a rejected completion. Other calls are only rejected.
 pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result<Bytes, Status> {
     let Refused { status, begun, mut rest } = *refused;
     let Some(mut skimmed) = RecoveredToken::of(call.rpc) else { return Err(status) };
-    let mut is_readable = skimmed.add(&begun);
-    drop(begun);
-    while is_readable && let Ok(Some(data)) = unary::next(&mut rest, &call.shared.options).await {
-        is_readable = skimmed.add(&data);
+    if unary::is_compressed(&begun) {
+        skimmed.read_compressed(begun, &mut rest, &call.shared.options).await;
+    } else {
+        let mut is_readable = skimmed.add(&begun);
+        drop(begun);
+        while is_readable && let Ok(Some(data)) = unary::next(&mut rest, &call.shared.options).await {
+            is_readable = skimmed.add(&data);
+        }
     }
     call.is_still_known()?;
     let hub = call.hub().await?;
@@ -104,6 +113,31 @@ impl RecoveredToken {
         ];
         let (_, tags) = answers.into_iter().find(|(of, _)| *of == rpc)?;
         Some(Self { tags, skip: PREFIX_BYTES, ..Self::default() })
+    }
+
+    /// Feeds a compressed body. `None` if it could not be read to its end.
+    async fn read_compressed(
+        &mut self,
+        mut data: Bytes,
+        rest: &mut Incoming,
+        options: &Options,
+    ) -> Option<()> {
+        while data.len() <= PREFIX_BYTES {
+            let more = unary::next(rest, options).await.ok()??;
+            data = [data, more].concat().into();
+        }
+        self.add(&data.split_to(PREFIX_BYTES));
+        let (mut inflater, mut left) = (Inflater::for_message(&data)?, INFLATED_BYTES_MAX);
+        loop {
+            for input in data.chunks(STEP_BYTES) {
+                let length = inflater.step(input).ok().filter(|output| self.add(output))?.len();
+                left = left.checked_sub(length)?;
+                tokio::task::yield_now().await;
+            }
+            let Some(more) = unary::next(rest, options).await.ok()? else { break };
+            data = more;
+        }
+        self.add(&inflater.finish().ok()?).then_some(())
     }
 
     /// Feeds the next bytes of the body. `false` if they are not protobuf.

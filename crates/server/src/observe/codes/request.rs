@@ -79,9 +79,9 @@ super::codes! { REQUEST_CODES
         "Compare the body with the schema at /api/v1/openapi.json or, for gRPC, with the protobuf files."
     }
     Error CONTENT_TYPE "OL-2022" "content type or encoding is not supported" {
-        "An HTTP body must be sent as `Content-Type: application/json`. HTTP bodies and gRPC messages must not be compressed."
+        "An HTTP body must be sent as `Content-Type: application/json`. It must not be compressed. A gRPC call must be a POST with `application/grpc`, and may use only gzip or deflate compression."
         "Nothing was changed."
-        "Set the header; with curl: `-H 'Content-Type: application/json'`. For gRPC, turn off the channel's compression."
+        "Set the header; with curl: `-H 'Content-Type: application/json'`. For gRPC, check the port and the channel's compression."
     }
     Error PARAMETER_INVALID "OL-2023" "parameter is invalid" {
         "A query parameter or header is unknown, malformed or out of range. The message names it."
