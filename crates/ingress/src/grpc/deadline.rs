@@ -6,12 +6,16 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::unfold;
+use http_body_util::{BodyExt as _, StreamBody};
 use server::observe::codes;
 use server::peers::hold;
+use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use super::status;
+use super::{history, status};
 
 /// How much earlier than the transport we answer, if the deadline is not very short.
 const EARLIER: Duration = Duration::from_millis(50);
@@ -22,6 +26,12 @@ const DIGITS_MAX: usize = 8;
 pub(super) fn of(metadata: &MetadataMap) -> Option<Duration> {
     let asked = parse(metadata.get("grpc-timeout")?.to_str().ok()?)?;
     Some(asked.saturating_sub(EARLIER).max(asked / 2))
+}
+
+/// The deadline of a whole stream. The Rust SDK sends its limit per message in that header, and enforces it itself.
+pub(super) fn of_stream(metadata: &MetadataMap) -> Option<Duration> {
+    let agent = metadata.get("x-user-agent");
+    of(metadata).filter(|_| !agent.is_some_and(|agent| agent.as_bytes().starts_with(b"outlast-sdk-rust/")))
 }
 
 /// Waits for an answer until the deadline.
@@ -35,6 +45,32 @@ pub(super) async fn keep<T>(
         status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, told)
     };
     tokio::time::timeout(deadline, hold::within(deadline, answer)).await.unwrap_or_else(|_| Err(late()))
+}
+
+/// Opens a response stream, and ends it between two messages at the deadline.
+pub(super) async fn keep_streaming(
+    deadline: Option<Duration>,
+    opening: BoxFuture<'_, Result<Body, Status>>,
+) -> Result<Body, Status> {
+    let Some(duration) = deadline else { return opening.await };
+    let timer = Box::pin(tokio::time::sleep(duration));
+    let body = keep(deadline, opening).await?;
+    let frames = unfold(Some((body, timer)), |open| async move {
+        let (mut body, mut timer) = open?;
+        let frame = tokio::select! {
+            biased;
+            () = &mut timer => None,
+            frame = body.frame() => Some(frame?),
+        };
+        let late = || {
+            status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, "the stream's deadline has passed")
+        };
+        Some(match frame {
+            Some(frame) => (frame, Some((body, timer))),
+            None => (history::trailers(&late()), None),
+        })
+    });
+    Ok(Body::new(StreamBody::new(frames)))
 }
 
 /// `20S`: up to eight digits and a unit.
@@ -78,6 +114,21 @@ mod tests {
         for header in ["", "S", "10", "123456789S", "-1S", "1x", "1 S", "+1S"] {
             assert_eq!(deadline(header), None, "{header:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_ends_at_its_deadline_after_the_messages_sent_so_far() {
+        use futures_util::stream::{StreamExt as _, iter, pending};
+
+        let first = Ok::<_, Status>(hyper::body::Frame::data(bytes::Bytes::from_static(b"item")));
+        let opening = std::future::ready(Ok(Body::new(StreamBody::new(iter([first]).chain(pending())))));
+        let body = keep_streaming(deadline("10S"), Box::pin(opening)).await.unwrap();
+        let received = http_body_util::BodyExt::collect(body).await.unwrap();
+        assert_eq!(
+            received.trailers().and_then(Status::from_header_map).unwrap().code(),
+            Code::DeadlineExceeded
+        );
+        assert_eq!(received.to_bytes(), "item");
     }
 
     #[tokio::test]

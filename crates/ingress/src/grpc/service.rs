@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
-use http::{Request as HttpRequest, header};
+use http::{Method, Request as HttpRequest, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use prost::Message;
@@ -58,6 +58,9 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
     type Future = Answer;
 
     fn call(&self, request: HttpRequest<Incoming>) -> Answer {
+        if let Some(http_status) = not_grpc(&request) {
+            return refuse_not_grpc(http_status);
+        }
         let path = request.uri().path();
         if path == batched::PATH {
             // It is what `GetWorkItems` is, and takes the same permission.
@@ -69,6 +72,12 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
             Some(None) => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "unknown method"),
             None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
+            None if path.split(['/', '.']).any(|name| name == "BackendService") => refuse(
+                &codes::BACKEND_SERVICE,
+                Code::Unimplemented,
+                "Outlast does not serve BackendService, so it cannot be a storage provider for Azure Functions; \
+                 use a standalone Durable Task SDK (OL-2110)",
+            ),
             None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
             None => refuse(
                 &codes::DENIED,
@@ -77,6 +86,24 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
             ),
         }
     }
+}
+
+/// The HTTP status for a request that is not a gRPC call. Its sender would take the usual 200 for success.
+fn not_grpc(request: &HttpRequest<Incoming>) -> Option<StatusCode> {
+    const GRPC: &[u8] = b"application/grpc";
+    let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.as_bytes().get(..GRPC.len()));
+    if !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(GRPC)) {
+        return Some(StatusCode::UNSUPPORTED_MEDIA_TYPE);
+    }
+    (request.method() != Method::POST).then_some(StatusCode::METHOD_NOT_ALLOWED)
+}
+
+fn refuse_not_grpc(http_status: StatusCode) -> Answer {
+    let detail = "this port serves gRPC: send a POST with the content type application/grpc";
+    let mut response: http::Response<AnswerBody> = status::invalid(&codes::CONTENT_TYPE, detail).into_http();
+    *response.status_mut() = http_status;
+    response.headers_mut().insert(header::ALLOW, http::HeaderValue::from_static("POST"));
+    Box::pin(ready(Ok(response)))
 }
 
 fn refuse(kind: &codes::Code, code: Code, told: &str) -> Answer {
@@ -261,13 +288,17 @@ impl Caller {
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let metadata = MetadataMap::from_headers(head.headers);
+            let deadline = deadline::of_stream(&metadata);
             // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
             let begun = async { handler(Call::begin(asker, metadata).await?, body).await };
-            let answer = begun.await.map_or_else(Status::into_http, |body| {
-                let mut answer = http::Response::new(body);
-                answer.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
-                answer
-            });
+            let answer = deadline::keep_streaming(deadline, Box::pin(begun)).await.map_or_else(
+                Status::into_http,
+                |body| {
+                    let mut answer = http::Response::new(body);
+                    answer.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+                    answer
+                },
+            );
             Ok(counted(&counting, rpc, answer).map(AnswerBody::Other))
         })
     }

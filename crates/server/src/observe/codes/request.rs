@@ -348,4 +348,9 @@ super::codes! { REQUEST_CODES
         "This request was not executed. The earlier request is not affected."
         "Use a new key for a new request. A retry must be identical to the first attempt."
     }
+    Error BACKEND_SERVICE "OL-2110" "gRPC service BackendService is not supported" {
+        "The client called `BackendService`, the interface between the Durable Task Scheduler and the Azure Functions runtime or the Durable Task Framework. Outlast serves `TaskHubSidecarService`, which the standalone Durable Task SDKs use."
+        "Nothing was changed. This app cannot use Outlast as its storage provider."
+        "Host the orchestrations in a worker built with a standalone SDK; see docs/guides/from-durable-functions.md."
+    }
 }
