@@ -205,7 +205,22 @@ pub struct TimerFired {
 
 /// A turn begins; its timestamp is the orchestration's clock.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct OrchestratorStarted {}
+pub struct OrchestratorStarted {
+    /// Set only by Dapr workers, whose protocol has this field. Other SDKs skip it.
+    #[prost(message, optional, boxed, tag = "1")]
+    pub version: Option<Box<WorkflowVersion>>,
+}
+
+/// The code paths that a Dapr workflow chose in a turn, which a replay must choose again.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WorkflowVersion {
+    /// Names of the applied patches, in the order of their first use.
+    #[prost(string, repeated, tag = "1")]
+    pub patches: Vec<String>,
+    /// The named version of the workflow.
+    #[prost(string, optional, tag = "2")]
+    pub name: Option<String>,
+}
 
 /// A turn ended; never stored.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -11,7 +11,7 @@ pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;
 
-use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext};
+use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext, WorkflowVersion};
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
     AcknowledgeFeed, ConfigureFeed, ReportBackup, ResendEvents, TellOfLease,
@@ -378,6 +378,9 @@ pub struct CompleteOrchestrationTurn {
     /// Its sub-orchestrations may replace any finished instance with their id. From edition 5.
     #[prost(bool, tag = "200")]
     pub replaces_finished: bool,
+    /// Recorded in the turn's `OrchestratorStarted`. From edition 5.
+    #[prost(message, optional, boxed, tag = "201")]
+    pub version: Option<Box<WorkflowVersion>>,
 }
 
 /// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large

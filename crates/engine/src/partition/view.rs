@@ -296,7 +296,7 @@ pub fn turn_within(
     let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
     let (delivered, waiting) = inbox_page(&tx, &instance, room)?;
     let mut new_events = Vec::with_capacity(waiting.len() + 1);
-    let started = EventKind::OrchestratorStarted(OrchestratorStarted {});
+    let started = EventKind::OrchestratorStarted(OrchestratorStarted::default());
     let started = HistoryEvent { event_id: -1, timestamp: Some(started_at.into()), kind: Some(started) };
     new_events.push(Bytes::from(started.encode_to_vec()));
     new_events.extend(waiting);

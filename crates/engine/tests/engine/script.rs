@@ -273,6 +273,9 @@ impl Script {
             custom_status: words.get("status"),
             replaces_finished: words.get("reuse").is_some(),
             trace: None,
+            version: words
+                .get("patch")
+                .map(|patch| Box::new(engine::event::WorkflowVersion { patches: vec![patch], name: None })),
         })
     }
 

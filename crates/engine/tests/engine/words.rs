@@ -176,9 +176,10 @@ pub(crate) fn event(event: &HistoryEvent) -> String {
     let id = event.event_id;
     let kind = event.kind.as_ref().expect("an event has a kind");
     match kind {
-        EventKind::OrchestratorStarted(_) => {
+        EventKind::OrchestratorStarted(e) => {
             let at: Timestamp = event.timestamp.map(Timestamp::from).unwrap_or_default();
-            format!("OrchestratorStarted {at}")
+            let patches = e.version.as_ref().map(|it| format!(" {:?}", it.patches)).unwrap_or_default();
+            format!("OrchestratorStarted {at}{patches}")
         }
         EventKind::ExecutionStarted(e) => {
             let execution =

@@ -144,7 +144,11 @@ impl ClientConnection {
                 access.by_token(token.trim(), self.porter.now())
             }
             (None, Some(certificate)) => access.by_certificate(certificate, self.porter.now()),
-            (None, None) => Err(AuthError::Missing),
+            // Dapr's SDKs can send a token only in this header.
+            (None, None) => {
+                let token = headers.get("dapr-api-token").ok_or(AuthError::Missing)?;
+                access.by_token(token.to_str().map_err(|_| AuthError::Unknown)?, self.porter.now())
+            }
         }
     }
 

@@ -27,7 +27,7 @@ use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{Latest, answers, batch, batched, stream, token_recovery};
+use super::workers::{Latest, answers, batch, batched, dapr, stream, token_recovery};
 use super::{deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status};
 use crate::auth::ClientConnection;
 use crate::unread::Unread;
@@ -70,7 +70,7 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         }
         match path.strip_prefix(PREFIX).map(Rpc::parse) {
             Some(Some(rpc)) => route(self.caller(rpc, request)),
-            Some(None) => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "unknown method"),
+            Some(None) => self.route_dapr(request),
             None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
             None if path.split(['/', '.']).any(|name| name == "BackendService") => refuse(
                 &codes::BACKEND_SERVICE,
@@ -114,6 +114,23 @@ impl TaskHubService {
     /// The same for a new connection.
     pub(super) fn of_connection(&self) -> Self {
         Self { latest: Arc::default(), unread: self.shared.room.share(), ..self.clone() }
+    }
+
+    /// Routes the methods that only Dapr has. Each takes the permission and metrics of its counterpart.
+    fn route_dapr(&self, request: HttpRequest<Incoming>) -> Answer {
+        match request.uri().path().strip_prefix(PREFIX).unwrap_or_default() {
+            "CompleteWorkflowTask" => route(self.caller(Rpc::CompleteOrchestratorTask, request)),
+            "ListInstanceIDs" => self.caller(Rpc::QueryInstances, request).reading(dapr::calls::list),
+            "GetInstanceHistory" => {
+                self.caller(Rpc::StreamInstanceHistory, request).reading(dapr::calls::history)
+            }
+            "RerunWorkflowFromEvent" => refuse(
+                &codes::DAPR_UNSUPPORTED,
+                Code::Unimplemented,
+                "rerunning from an event is not supported; use `outlast instance rewind` or `restart`",
+            ),
+            _ => refuse(&codes::UNSUPPORTED, Code::Unimplemented, "unknown method"),
+        }
     }
 
     /// Anybody may ask, so nobody may leave more than a name lying here, nor that for long.

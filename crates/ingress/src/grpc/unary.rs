@@ -24,7 +24,7 @@ use super::compression::{self, InflatedShare};
 use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
-use super::workers::{FromWorker, invalid_utf8, message_limit};
+use super::workers::{FromWorker, dapr, invalid_utf8, message_limit};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -55,6 +55,8 @@ pub(super) async fn read<In: Message + Default>(
 }
 
 fn decode<In: Message + Default>(message: &[u8], rpc: Rpc) -> Result<In, Status> {
+    let translated = dapr::translate(message, rpc)?;
+    let message = translated.as_deref().unwrap_or(message);
     message_limit::check_call(message, rpc)?;
     In::decode(message)
         .or_else(|error| In::decode(invalid_utf8::mended(message, rpc).ok_or(error)?.as_slice()))

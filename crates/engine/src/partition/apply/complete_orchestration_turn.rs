@@ -69,7 +69,7 @@ fn consume(
         None => command.delivered,
     };
     let started_at = Timestamp::from(command.started_at);
-    let started = EventKind::OrchestratorStarted(OrchestratorStarted {});
+    let started = EventKind::OrchestratorStarted(OrchestratorStarted { version: command.version.clone() });
     let mut addition = Addition::default();
     let mut started = event(started_at, started);
     started.timestamp = Some(command.started_at);

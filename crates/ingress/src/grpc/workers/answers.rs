@@ -27,6 +27,8 @@ use crate::grpc::status;
 pub(super) const SAID_CHARS_MAX: usize = 1_000;
 /// First edition in which the id reuse policy covers sub-orchestrations.
 const CHILD_REUSE_SINCE: u32 = 5;
+/// First edition that stores the versions and patches of Dapr workflows.
+const PATCHES_SINCE: u32 = 5;
 
 /// An activity's outcome.
 pub(in crate::grpc) async fn complete_activity(
@@ -145,8 +147,8 @@ fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
     let Task::Turn { turn: number, delivered, started_at } = token.task else {
         return Err(invalid("the completion token is not for an orchestration turn"));
     };
-    if answer.requires_history {
-        // The worker was counted on to have the past, and has not: hand it all out again.
+    if answer.requires_history || answer.lacks_version {
+        // The worker lacks the history or the code for this turn: redeliver it in full.
         hub.abandoned(&token);
         return Ok(None);
     }
@@ -157,6 +159,13 @@ fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
     }
     let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
     let edition = shared.node.gateway().agreed().edition();
+    if answer.version.is_some() && edition < PATCHES_SINCE {
+        return Err(give_up(
+            hub,
+            &token,
+            "workflow versions and patches need cluster version 5; finish the upgrade",
+        ));
+    }
     let replaces_finished = edition >= CHILD_REUSE_SINCE
         && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
         && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
@@ -172,6 +181,7 @@ fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
         custom_status: answer.custom_status,
         trace: answer.trace,
         replaces_finished,
+        version: answer.version,
         ..CompleteOrchestrationTurn::default()
     }));
     Ok(Some((token, command)))

@@ -5,13 +5,14 @@
 //! - `turn`, `message_limit`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
 //! - `unregistered`: tasks that a worker has not registered.
-//! - `tokenless` (Java, Go), `dotnet`, `older_form`: SDK compatibility.
+//! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`: SDK compatibility.
 //!
 //! `dispatch` assigns the work, and the partition decides whether a response is still current.
 
 pub(super) mod answers;
 pub(super) mod batch;
 pub(super) mod batched;
+pub(super) mod dapr;
 pub(super) mod dotnet;
 pub(super) mod invalid_utf8;
 mod item_size;

@@ -20,6 +20,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
+use super::dapr::work_items::DaprWorker;
 use super::other_apps::{self, AdmittedWorker};
 use super::tokenless::Tokenless;
 use super::{dotnet, item_size, older_form};
@@ -60,6 +61,7 @@ pub(super) async fn open(
         return Err(Shared::stopping());
     }
     let asks_for_nothing = request == proto::GetWorkItemsRequest::default();
+    let dapr = DaprWorker::of(&call, &request);
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
     worker.item_bytes_max = item_size::limit_of(&call)?.or(default_limit);
     if keeps && worker.past == Past::Streamed {
@@ -72,7 +74,10 @@ pub(super) async fn open(
         (false, false) => std::convert::identity,
     };
     let hub = call.hub().await?;
-    let tokenless = Tokenless::of(&call, &hub, &mut worker, asks_for_nothing);
+    let tokenless = match dapr {
+        Some(DaprWorker::Declared) => None,
+        Some(DaprWorker::Presumed) | None => Tokenless::of(&call, &hub, &mut worker, asks_for_nothing),
+    };
     let clock = Arc::clone(&call.shared.node.platform().clock);
     other_apps::receive(&hub, &worker, clock.monotonic())?;
     let too_many = |told| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told);
@@ -91,6 +96,7 @@ pub(super) async fn open(
         items: hub.connect(worker.clone()),
         guest: AdmittedWorker { hub, worker, clock },
         tokenless,
+        dapr,
         read,
         look,
         quiet_looks: 0,
@@ -170,6 +176,7 @@ pub(in crate::grpc) struct WorkItems {
     guest: AdmittedWorker,
     /// Set where the worker's SDK knows of no tokens.
     tokenless: Option<Tokenless>,
+    dapr: Option<DaprWorker>,
     /// An item as the worker reads it.
     read: fn(Bytes) -> Bytes,
     look: Interval,
@@ -206,9 +213,10 @@ impl Stream for WorkItems {
                 return Poll::Ready(Some(Err(gone)));
             };
             let item = (self.read)(item);
-            let item = match &self.tokenless {
-                None => Some(item),
-                Some(tokenless) => tokenless.put_into(item),
+            let item = match (&self.tokenless, self.dapr) {
+                (None, None) => Some(item),
+                (None, Some(dapr)) => dapr.adapt(&self.guest.hub, item),
+                (Some(tokenless), _) => tokenless.put_into(item),
             };
             if let Some(item) = item {
                 self.quiet_looks = 0;
@@ -225,9 +233,14 @@ impl Stream for WorkItems {
             }
             self.quiet_looks += 1;
             // Who knows of no tokens knows of no pings either, and warns of each in its log.
-            if is_ping_due(self.quiet_looks) && self.tokenless.is_none() {
+            // Dapr 1.18 drops its stream on a ping, which would run its activities again.
+            if is_ping_due(self.quiet_looks)
+                && self.tokenless.is_none()
+                && self.dapr != Some(DaprWorker::Presumed)
+            {
                 self.quiet_looks = 0;
-                return Poll::Ready(Some(Ok(Bytes::from_static(PING))));
+                let ping = if self.dapr == Some(DaprWorker::Declared) { DaprWorker::PING } else { PING };
+                return Poll::Ready(Some(Ok(Bytes::from_static(ping))));
             }
         }
         Poll::Pending

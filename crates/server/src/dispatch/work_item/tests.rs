@@ -59,7 +59,7 @@ fn a_turn_is_spliced_from_stored_chunks_and_new_events() {
     let counts = Counts::default();
     let past = vec![stored(&[raised("a", "1"), raised("b", "")]), stored(&[raised("c", "3")])];
     let spliced: usize = past.iter().map(Bytes::len).sum();
-    let new = vec![event(EventKind::OrchestratorStarted(OrchestratorStarted {})), raised("d", "4")];
+    let new = vec![event(EventKind::OrchestratorStarted(OrchestratorStarted::default())), raised("d", "4")];
     let item = decode(&turn(past, &new), &counts);
     assert_eq!(item.completion_token, "the-token");
     let Some(wire::work_item::Request::OrchestratorRequest(request)) = item.request else {

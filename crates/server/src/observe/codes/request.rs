@@ -353,4 +353,9 @@ super::codes! { REQUEST_CODES
         "Nothing was changed. This app cannot use Outlast as its storage provider."
         "Host the orchestrations in a worker built with a standalone SDK; see docs/guides/from-durable-functions.md."
     }
+    Error DAPR_UNSUPPORTED "OL-2111" "Dapr Workflows feature is not supported" {
+        "A Dapr client or workflow used a cross-app call, history propagation, a detached workflow or a rerun from an event."
+        "A client's request changed nothing. A workflow has failed, and no action of its last turn was executed."
+        "Remove the option that the message names. Apps whose workers connect to the same task hub can call each other's activities and workflows by name, without an app id."
+    }
 }

@@ -31,6 +31,8 @@ const NOT_SUPPORTED: &str = "NotSupported";
 /// Maximum nesting of a failure's properties. Protobuf decoders, including the log's, accept 100 levels: 32
 /// causes, three per property level, and the enclosing messages.
 const PROPERTY_DEPTH_MAX: usize = 8;
+/// Distinct patches of a Dapr workflow.
+pub(super) const PATCHES_MAX: usize = 1_000;
 /// Id of the action that fails an orchestration in place of its own.
 const ACTION_OURS: i32 = -1;
 
@@ -57,6 +59,7 @@ pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<Tur
         // It may quote what was too long.
         fit(&mut failure);
         answer.actions = vec![failed(failure)];
+        answer.version = None;
         answer.custom_status = answer.custom_status.filter(|status| status.len() <= NOTE_BYTES_MAX);
     }
     Ok(answer)
@@ -95,6 +98,13 @@ fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
              bytes and {TURN_ACTIONS_MAX} actions ({})",
             codes::TURN_TOO_LARGE.id
         )));
+    }
+    if let Some(chosen) = &answer.version {
+        if chosen.patches.len() > PATCHES_MAX {
+            return Err(invalid(format!("a workflow can apply at most {PATCHES_MAX} patches")));
+        }
+        chosen.patches.iter().try_for_each(|patch| short("a patch name", patch))?;
+        version(chosen.name.as_deref())?;
     }
     note("the custom status", answer.custom_status.as_deref())
 }
@@ -287,7 +297,7 @@ fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<Fai
     Ok(verdict.err())
 }
 
-fn not_supported(message: String) -> FailureDetails {
+pub(super) fn not_supported(message: String) -> FailureDetails {
     FailureDetails { is_non_retriable: true, ..FailureDetails::new(NOT_SUPPORTED, message) }
 }
 

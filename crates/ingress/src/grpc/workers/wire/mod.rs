@@ -2,7 +2,7 @@
 //!
 //! Field numbers match `orchestrator_service.proto`, which a test verifies.
 
-use engine::event::{Action, FailureDetails, OrchestrationTraceContext};
+use engine::event::{Action, FailureDetails, OrchestrationTraceContext, WorkflowVersion};
 use outlast_proto::durable_task::{EntityBatchResult, GetWorkItemsRequest};
 
 /// `OrchestratorResponse`.
@@ -27,6 +27,12 @@ pub(in crate::grpc) struct TurnAnswer {
     pub(in crate::grpc) is_partial: bool,
     #[prost(message, optional, tag = "9")]
     pub(in crate::grpc) chunk_index: Option<i32>,
+    /// Not in the protocol: `dapr` moves a Dapr worker's version here.
+    #[prost(message, optional, boxed, tag = "200")]
+    pub(in crate::grpc) version: Option<Box<WorkflowVersion>>,
+    /// Not in the protocol: a Dapr worker does not have the version that the history names.
+    #[prost(bool, tag = "201")]
+    pub(in crate::grpc) lacks_version: bool,
 }
 
 /// `ActivityResponse`.
