@@ -15,7 +15,7 @@ use server::hex;
 use server::node::credentials::AuthError;
 use server::node::{HUB_DEFAULT, Hub};
 use server::observe::codes;
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Code, Status};
 
 use super::compression::InflatedShare;
@@ -61,21 +61,22 @@ impl Call {
     /// A call whose caller is known and may make it. Nothing of its message has been read.
     pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {
         let Asker { shared, rpc, visitor, latest, unread } = asker;
-        let Some(visitor) = visitor else {
-            return Ok(Self {
-                shared,
-                rpc,
-                metadata,
-                principal: Principal::Local,
-                latest,
-                unread,
-                visitor: None,
-            });
+        let principal = match &visitor {
+            None => Principal::Local,
+            // Boxed, so that open listeners do not pay for the size of this future.
+            Some(visitor) => Principal::Known(
+                Box::pin(visitor.identify(metadata.as_ref())).await.map_err(status::unproved)?,
+            ),
         };
-        // In a box: who need not prove anything does not carry it around.
-        let known = Box::pin(visitor.identify(metadata.as_ref())).await;
-        let principal = Principal::Known(known.map_err(status::unproved)?);
-        let call = Self { shared, rpc, metadata, principal, latest, unread, visitor: Some(visitor) };
+        let mut call = Self { shared, rpc, metadata, principal, latest, unread, visitor };
+        // Creating and deleting a hub take its exact name.
+        if rpc.action() != Action::Administer && call.metadata.contains_key("taskhub") {
+            let name = call.shared.node.respell_hub(call.hub_name()).await;
+            let name = name.map_err(|error| status::unavailable(&error))?;
+            if let Some(name) = name.and_then(|name| AsciiMetadataValue::try_from(name).ok()) {
+                call.metadata.insert("taskhub", name);
+            }
+        }
         call.authorize(Resource::Hub(call.hub_name()))?;
         Ok(call)
     }

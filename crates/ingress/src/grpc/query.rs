@@ -49,8 +49,8 @@ pub(super) async fn query(
     let query = request.query.unwrap_or_default();
     let hub = call.hub().await?;
     let from = cursor::read(query.continuation_token.as_deref(), InstanceId::parse)?;
-    let elsewhere =
-        !query.task_hub_names.is_empty() && !query.task_hub_names.iter().any(|name| name == hub.name());
+    let elsewhere = !query.task_hub_names.is_empty()
+        && !query.task_hub_names.iter().any(|name| name.eq_ignore_ascii_case(hub.name()));
     let Some(statuses) = convert::statuses(&query.runtime_status).filter(|_| !elsewhere) else {
         return Ok(proto::QueryInstancesResponse::default());
     };

@@ -47,7 +47,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     };
     let mut response = match checked {
         Ok(()) if ui::ROUTES.contains(&route.as_str()) => next.run(request).await,
-        Ok(()) if app.authenticator.is_some() => match permits::admit(request).await {
+        Ok(()) if app.authenticator.is_some() => match permits::admit(request, &app).await {
             Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
             Ok((None, request)) => next.run(request).await,
             Err(problem) => problem.into_response(),

@@ -40,7 +40,10 @@ pub(crate) static PERMITS: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| 
 });
 
 /// Checks the route's permission. Returns the caller, unless the route is public.
-pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Request), Problem> {
+pub(super) async fn admit(
+    request: Request,
+    app: &super::App,
+) -> Result<(Option<Principal>, Request), Problem> {
     let Some(path) = request.extensions().get::<MatchedPath>().cloned() else {
         // A 404 needs no authentication.
         return Ok((None, request));
@@ -56,7 +59,7 @@ pub(super) async fn admit(request: Request) -> Result<(Option<Principal>, Reques
     let caller = Principal::Known(client.identify(request.headers()).await.map_err(auth_problem)?);
     let (mut parts, body) = request.into_parts();
     let hub = if path.as_str().starts_with(functions::BASE) {
-        functions::hub_of(&mut parts).await?
+        functions::hub_of(&mut parts, app).await?
     } else {
         path_values(&mut parts, &()).await?.remove("hub").unwrap_or_default()
     };

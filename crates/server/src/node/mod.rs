@@ -14,6 +14,7 @@ pub mod evidence;
 mod feeds;
 pub mod founding;
 pub mod hub;
+mod hub_names;
 mod hub_tasks;
 mod hubs;
 pub mod layout;

@@ -20,8 +20,10 @@ use server::observe::{codes, rfc3339};
 use super::Refused;
 use super::payload::quoted;
 use crate::auth::ClientConnection;
+use crate::http::App;
 use crate::http::extract::{is_json, parse_id, parse_name, path_values, read};
 use crate::http::problem::Problem;
+use crate::http::server_errors::unavailable;
 
 /// The task hub of a call that names none, as in gRPC.
 const HUB: &str = "default";
@@ -29,6 +31,8 @@ const HUB: &str = "default";
 /// Everything but the body.
 #[derive(Debug)]
 pub(super) struct Call {
+    /// The hub's own name, if the request has it in another letter case.
+    respelt_hub: Option<String>,
     path: BTreeMap<String, String>,
     query: Vec<(String, String)>,
     pub(super) uri: Uri,
@@ -37,22 +41,27 @@ pub(super) struct Call {
     is_encrypted: bool,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Call {
+impl FromRequestParts<App> for Call {
     type Rejection = Refused;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Refused> {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
             .map_err(|error| Problem::new(&codes::PARAMETER_INVALID, error.body_text()))?;
         check_hub(&query.0)?;
-        let path = path_values(parts, state).await?;
+        let path = path_values(parts, app).await?;
         let is_encrypted = parts.extensions.get::<Arc<ClientConnection>>().is_some();
-        Ok(Self {
+        let mut call = Self {
+            respelt_hub: None,
             path,
             query: query.0,
             uri: parts.uri.clone(),
             headers: parts.headers.clone(),
             is_encrypted,
-        })
+        };
+        if let (Some(name), Ok(node)) = (call.get("taskHub"), app.node()) {
+            call.respelt_hub = node.respell_hub(name).await.map_err(unavailable)?;
+        }
+        Ok(call)
     }
 }
 
@@ -75,7 +84,7 @@ fn check_hub(query: &[(String, String)]) -> Result<(), Refused> {
 impl Call {
     /// The task hub it is about.
     pub(super) fn hub(&self) -> String {
-        self.get("taskHub").unwrap_or(HUB).to_owned()
+        self.respelt_hub.as_deref().or(self.get("taskHub")).unwrap_or(HUB).to_owned()
     }
 
     /// `{id}` of the path.

@@ -42,8 +42,8 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
 });
 
 /// The task hub that a request is about.
-pub(super) async fn hub_of(parts: &mut Parts) -> Result<String, Problem> {
-    call::Call::from_request_parts(parts, &()).await.map(|call| call.hub()).map_err(|refused| refused.0)
+pub(super) async fn hub_of(parts: &mut Parts, app: &super::App) -> Result<String, Problem> {
+    call::Call::from_request_parts(parts, app).await.map(|call| call.hub()).map_err(|refused| refused.0)
 }
 
 /// A problem with the status that this API gives it.
