@@ -134,7 +134,8 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
             (3, 1_000, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
         }
         "node" => (1, 64, "^[A-Za-z0-9._-]+$"),
-        "id" if path.contains("/singletons/") || path.contains("/orchestrators/") => (1, 100, PRINTABLE),
+        "id" if path.contains("/singletons/") => (1, 100, PRINTABLE),
+        "id" if path.contains("/orchestrators/") => (1, 256, PRINTABLE),
         "id" => (1, 1_000, PRINTABLE),
         "name" if path.ends_with("/resolve") => (1, 1_000, PRINTABLE),
         "name" if path.contains("/schedules/") || path.contains("/credentials/") => {

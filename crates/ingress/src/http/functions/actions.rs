@@ -65,18 +65,19 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
     accepted(&app, &call, id, command).await
 }
 
-/// Terminates an instance. Its sub-orchestrations keep running.
+/// Terminates an instance. Its sub-orchestrations keep running unless `recursive` is true.
 #[utoipa::path(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate",
     tag = "instances", operation_id = "terminate",
-    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why, super::openapi::Terminating),
     responses((status = 202, description = "The termination is durable"))
 )]
 async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
-    let output = call.reason()?.map(|reason| quoted(&reason));
+    let output = call.get("reason").map(|reason| quoted(&crate::as_reason(reason.to_owned())));
+    let recursive = call.flag("recursive")?.unwrap_or(false);
     let instance = id.as_str().to_owned();
-    let command = Command::Terminate(Terminate { instance, request: None, output, recursive: false });
+    let command = Command::Terminate(Terminate { instance, request: None, output, recursive });
     accepted(&app, &call, id, command).await
 }
 
@@ -90,7 +91,7 @@ async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Ref
 async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Suspend(Suspend { instance, request: None, reason: call.reason()? });
+    let command = Command::Suspend(Suspend { instance, request: None, reason: call.reason() });
     accepted(&app, &call, id, command).await
 }
 
@@ -104,7 +105,7 @@ async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refus
 async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Resume(Resume { instance, request: None, reason: call.reason()? });
+    let command = Command::Resume(Resume { instance, request: None, reason: call.reason() });
     accepted(&app, &call, id, command).await
 }
 
@@ -118,7 +119,7 @@ async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
 async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
-    let command = Command::Rewind(Rewind { instance, reason: call.reason()?, ..Rewind::default() });
+    let command = Command::Rewind(Rewind { instance, reason: call.reason(), ..Rewind::default() });
     accepted(&app, &call, id, command).await
 }
 

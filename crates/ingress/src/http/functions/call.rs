@@ -17,8 +17,8 @@ use http::{HeaderMap, Uri, header};
 use serde_json::value::RawValue;
 use server::observe::{codes, rfc3339};
 
-use super::Refused;
 use super::payload::quoted;
+use super::{Refused, charset};
 use crate::auth::ClientConnection;
 use crate::http::App;
 use crate::http::extract::{is_json, parse_id, parse_name, path_values, read};
@@ -154,13 +154,10 @@ impl Call {
         Ok(Some(Timestamp::new(seconds, nanos)))
     }
 
-    /// The `reason` parameter in its stored form.
-    pub(super) fn reason(&self) -> Result<Option<String>, Refused> {
-        let Some(reason) = self.get("reason") else { return Ok(None) };
-        if reason.len() > engine::limits::NAME_BYTES_MAX {
-            return Err(unreadable("reason", "a long text", "at most 1,024 bytes"));
-        }
-        Ok(Some(crate::as_reason(reason.to_owned())))
+    /// The `reason` parameter. A long one is shortened, because the engine copies it with each event or child.
+    pub(super) fn reason(&self) -> Option<String> {
+        let reason = crate::as_reason(self.get("reason")?.to_owned());
+        Some(crate::excerpt::excerpt(reason, engine::limits::NAME_BYTES_MAX))
     }
 
     /// The W3C trace this call belongs to.
@@ -202,7 +199,8 @@ impl<S: Send + Sync> FromRequest<S> for Content {
 
     async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Refused> {
         let is_json = is_json(request.headers());
-        Ok(Self { is_json, bytes: read(request, state).await? })
+        let declared = charset::declared(request.headers());
+        Ok(Self { is_json, bytes: charset::to_utf8(read(request, state).await?, &declared) })
     }
 }
 

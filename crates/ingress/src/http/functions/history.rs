@@ -38,6 +38,9 @@ pub(crate) struct HistoryItem {
     /// Name of the external event or pending task.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    /// The input as a string of JSON, unless `showInput` is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    input: Option<String>,
     timestamp: String,
     /// When the finished task was scheduled.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,11 +70,14 @@ impl HistoryItem {
 }
 
 /// Reads the history as of `found`. Returns `None` if a new execution has started since.
+///
+/// Inputs are shown by default, so those beyond `input_bytes_left` are omitted instead of failing the request.
 pub(super) async fn read(
     app: &App,
     (hub, id): (&str, &InstanceId),
     found: &Instance,
     results: bool,
+    mut input_bytes_left: usize,
 ) -> Result<Option<Vec<HistoryItem>>, Refused> {
     let count = usize::try_from(found.history_events).unwrap_or(usize::MAX);
     let (mut events, mut bytes, mut after) = (Vec::new(), 0, None);
@@ -81,7 +87,11 @@ pub(super) async fn read(
         if page.execution != found.execution {
             return Ok(None);
         }
-        let items = page.events.into_iter().take(count - events.len()).map(|event| plain(event, results));
+        let items = page.events.into_iter().take(count - events.len()).map(|event| {
+            let input = input_of(&event).filter(|input| input.len() <= input_bytes_left).map(str::to_owned);
+            input_bytes_left -= input.as_ref().map_or(0, String::len);
+            HistoryItem { input, ..plain(event, results) }
+        });
         events.extend(items.inspect(|item| bytes += item.text_bytes()));
         if events.len() > EVENTS_MAX {
             return Err(too_large(&format!("{EVENTS_MAX} events")));
@@ -138,8 +148,21 @@ fn join(item: &mut HistoryItem, items: &mut [Option<HistoryItem>], scheduled: Op
     let scheduled = scheduled.and_then(|at| items.get_mut(at)?.take());
     if let Some(scheduled) = scheduled {
         item.function_name = scheduled.name;
+        item.input = scheduled.input;
         item.scheduled_time = Some(scheduled.timestamp);
     }
+}
+
+fn input_of(event: &HistoryEvent) -> Option<&str> {
+    let kinds = [
+        "ExecutionStarted",
+        "ExecutionTerminated",
+        "TaskScheduled",
+        "SubOrchestrationInstanceCreated",
+        "EventRaised",
+        "EventSent",
+    ];
+    event.value.as_deref().map(RawValue::get).filter(|_| kinds.contains(&event.kind.as_str()))
 }
 
 fn plain(event: HistoryEvent, results: bool) -> HistoryItem {

@@ -50,14 +50,17 @@ async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), call.id()?);
     app.allow(Action::Read, Resource::Instance(&hub, &id))?;
     let input = call.flag("showInput")?.unwrap_or(true);
+    let input_bytes = if input { history::BYTES_MAX } else { 0 };
     let wants_history = call.flag("showHistory")?.unwrap_or(false);
     let results = call.flag("showHistoryOutput")?.unwrap_or(false);
     let failures = call.flag("returnInternalServerErrorOnFailure")?.unwrap_or(false);
     for _ in 0..READS_MAX {
         let found = app.backend.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
         let history = if wants_history && found.status != Status::Pending {
-            let (bulk, read) =
-                (app.backend.bulk(hub.clone()).await?, history::read(&app, (&hub, &id), &found, results));
+            let (bulk, read) = (
+                app.backend.bulk(hub.clone()).await?,
+                history::read(&app, (&hub, &id), &found, results, input_bytes),
+            );
             let Some(items) = bulk.run(read).await.map_err(unavailable)?? else { continue };
             Some(items)
         } else {

@@ -5,6 +5,7 @@
 
 mod actions;
 mod call;
+mod charset;
 mod entities;
 mod history;
 mod instances;

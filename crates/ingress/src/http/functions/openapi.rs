@@ -114,8 +114,15 @@ pub(super) struct Continuation {
 #[expect(dead_code, reason = "describes parameters; `call` reads them")]
 pub(super) struct Why {
     /// Recorded in the history.
-    #[param(max_length = 1024)]
     reason: Option<String>,
+}
+
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "describes parameters; `call` reads them")]
+pub(super) struct Terminating {
+    /// Also terminate all descendants. Defaults to false.
+    recursive: Option<bool>,
 }
 
 #[derive(Debug, IntoParams)]

@@ -138,8 +138,11 @@ fn to_the_second(time: &str) -> String {
 }
 
 /// The number of purged instances.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PurgeResult {
     pub(super) instances_deleted: u32,
+    /// Present, and false, if a purge by filter reached its time limit. Repeat the request for the rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) is_complete: Option<bool>,
 }

@@ -64,7 +64,7 @@ async fn one(State(app): State<App>, call: Call, request: Request) -> Result<Jso
             }
             None => Err(not_found(&id).into()),
         },
-        instances_deleted => Ok(JsonBody(PurgeResult { instances_deleted })),
+        instances_deleted => Ok(JsonBody(PurgeResult { instances_deleted, is_complete: None })),
     }
 }
 
@@ -84,7 +84,7 @@ const PARAMETERS: [&str; 7] = [
     delete, path = "/runtime/webhooks/durabletask/instances",
     tag = "instances", operation_id = "purgeMany",
     params(super::openapi::Addressing, super::openapi::Purging),
-    responses((status = 200, body = PurgeResult, description = "The number purged. Repeat the request if it reached its time limit"))
+    responses((status = 200, body = PurgeResult, description = "The number purged. Repeat the request if `isComplete` is false"))
 )]
 async fn many(
     State(app): State<App>,
@@ -98,7 +98,7 @@ async fn many(
     if call.time("createdTimeFrom")?.is_none() {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "createdTimeFrom is missing").into());
     }
-    let instances_deleted = match filter(&call)? {
+    let result = match filter(&call)? {
         Some(filter) => {
             app.note("purge", &hub, format!("begun: {filter:?}")).await?;
             let purged = purge_all(&app, hub.clone(), filter).await;
@@ -106,29 +106,30 @@ async fn many(
                 // Return the original error even if the audit log is also unavailable.
                 drop(app.note("purge-broke-off", &hub, why.detail().to_owned()).await);
             }
-            let count = purged.map_err(Problem::after_change)?;
+            let result = purged.map_err(Problem::after_change)?;
+            let count = result.instances_deleted;
             app.note("purged", &hub, format!("{count} instances are gone"))
                 .await
                 .map_err(Problem::after_change)?;
-            count
+            result
         }
-        None => 0,
+        None => PurgeResult::default(),
     };
-    if instances_deleted == 0 {
+    if result.instances_deleted == 0 {
         let detail = "no finished instance matches the filter";
         return Err(Problem::new(&codes::INSTANCE_NOT_FOUND, detail).into());
     }
-    Ok(JsonBody(PurgeResult { instances_deleted }))
+    Ok(JsonBody(result))
 }
 
-async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> Result<u32, Problem> {
+async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> Result<PurgeResult, Problem> {
     filter.values = false;
     if filter.statuses.is_empty() {
         filter.statuses = Status::ALL.map(StatusFilter::Of).to_vec();
     }
     filter.statuses.retain(|wanted| matches!(wanted, StatusFilter::Of(status) if status.is_final()));
     if filter.statuses.is_empty() {
-        return Ok(0);
+        return Ok(PurgeResult::default());
     }
     let only = PurgeFilter::from(&filter.of_partitions());
     let (mut count, mut after) = (0, None);
@@ -140,7 +141,7 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
         let is_over = app.backend.monotonic().saturating_sub(begun) >= TIME_MAX;
         match page.next {
             Some(next) if count == 0 || !is_over => after = Some(next),
-            Some(_) | None => return Ok(count),
+            next => return Ok(PurgeResult { instances_deleted: count, is_complete: next.map(|_| false) }),
         }
     }
 }

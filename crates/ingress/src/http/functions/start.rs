@@ -8,22 +8,27 @@ use api::Status;
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use engine::id::InstanceId;
+use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::StatusCode;
 use server::auth::{Action, Resource};
 use server::node::queued::QueueRequest;
+use server::observe::codes;
 
 use super::Refused;
 use super::call::{Call, Content, unreadable};
 use super::payload::{CheckStatus, InstanceStatus, started};
 use crate::http::App;
-use crate::http::extract::{parse_id, parse_name, parse_new_id, parse_value};
+use crate::http::extract::{parse_id, parse_name, parse_value};
 use crate::http::permits::Need;
+use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
 use crate::http::routes::actions::refused;
 use crate::http::routes::instances::wire_number;
+
+/// The longest ID that Durable Functions accepts, in characters.
+const ID_LENGTH_MAX: usize = 256;
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -54,8 +59,20 @@ async fn start(State(app): State<App>, call: Call, content: Content) -> Result<R
     responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
 )]
 async fn start_as(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
-    let id = parse_new_id(call.part("id"))?;
+    let id = chosen_id(&call)?;
     begin(app, call, id, content).await
+}
+
+fn chosen_id(call: &Call) -> Result<InstanceId, Refused> {
+    let text = call.part("id");
+    let detail = if EntityId::is_meant(text) {
+        format!("{text:?} is an entity's id, not an orchestration's")
+    } else if text.chars().count() > ID_LENGTH_MAX {
+        format!("the length of an instance ID must be at most {ID_LENGTH_MAX} characters")
+    } else {
+        return call.id();
+    };
+    Err(Problem::new(&codes::ID_INVALID, detail).into())
 }
 
 async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result<Response, Refused> {

@@ -55,7 +55,7 @@ async def lists_and_purges(client):
 async def refusals(client):
     assert not (await client.read_entity_state(EntityId("counter", "nobody"))).entity_exists
     (refusal,) = await asyncio.gather(client.start_new("waits", "x" * 300), return_exceptions=True)
-    assert "100" in str(refusal), repr(refusal)
+    assert "256" in str(refusal), repr(refusal)
 
 
 async def main(server, client):
