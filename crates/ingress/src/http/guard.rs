@@ -92,6 +92,25 @@ pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Res
     Ok(next.run(request).await)
 }
 
+/// Rejects a body by its `Content-Length`, before it is invited or read.
+///
+/// A slightly oversized body that is already in flight is read first, because many clients do not see a
+/// response until they have finished sending.
+pub(super) async fn reject_announced_size(State(app): State<App>, request: Request, next: Next) -> Response {
+    let (headers, limit) = (request.headers(), app.http.body_bytes_max);
+    let tolerated = if headers.contains_key(header::EXPECT) { limit } else { limit.saturating_mul(2) };
+    let length =
+        headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    let Some(length) = length.filter(|length| *length > tolerated) else { return next.run(request).await };
+    let detail = format!("the body is longer than http.body_bytes_max: {length} bytes exceed {limit}");
+    let problem = Problem::new(&codes::PAYLOAD_TOO_LARGE, detail);
+    if request.uri().path().starts_with(functions::BASE) {
+        functions::Refused::from(problem).into_response()
+    } else {
+        problem.into_response()
+    }
+}
+
 /// Rejects any body except the placeholders that some clients always send.
 pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> {
     match extract::read(request, &()).await?.trim_ascii() {

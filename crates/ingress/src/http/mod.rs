@@ -179,6 +179,7 @@ pub fn router(
         .layer(from_fn(guard::fail_fast))
         .layer(from_fn(guard::response_budget))
         .layer(from_fn(guard::reject_unused_input))
+        .layer(from_fn_with_state(app.clone(), guard::reject_announced_size))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app.clone());
     // Layers run after routing, so rewriting the path needs an outer router.

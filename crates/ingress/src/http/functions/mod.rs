@@ -49,7 +49,7 @@ pub(super) async fn hub_of(parts: &mut Parts, app: &super::App) -> Result<String
 
 /// A problem with the status that this API gives it.
 #[derive(Debug)]
-struct Refused(Problem);
+pub(super) struct Refused(Problem);
 
 impl From<Problem> for Refused {
     fn from(problem: Problem) -> Self {
