@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use server::observe::codes;
 
+use super::body_shape::BodyShape;
 use super::problem::Problem;
 use crate::auth::ClientConnection;
 use crate::request_id;
@@ -129,11 +130,12 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Problem> {
+        let shape = BodyShape::of(&request);
         let Sent { is_json, bytes } = Sent::read(request, state).await?;
         if !is_json {
             return Err(not_json());
         }
-        decode(&bytes).map(Self)
+        decode(&bytes, &shape).map(Self)
     }
 }
 
@@ -145,10 +147,11 @@ impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJ
     type Rejection = Problem;
 
     async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Problem> {
+        let shape = BodyShape::of(&request);
         let Sent { is_json, bytes } = Sent::read(request, state).await?;
         match (bytes.is_empty(), is_json) {
             (true, _) => Ok(Self(T::default())),
-            (false, true) => decode(&bytes).map(Self),
+            (false, true) => decode(&bytes, &shape).map(Self),
             (false, false) => Err(not_json()),
         }
     }
@@ -219,11 +222,12 @@ fn not_json() -> Problem {
 }
 
 /// Decodes an object. Rejects an array, which serde would accept as positional fields.
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+fn decode<T: DeserializeOwned>(bytes: &[u8], shape: &BodyShape) -> Result<T, Problem> {
     if bytes.trim_ascii_start().first() == Some(&b'[') {
         return Err(Problem::new(&codes::BODY_INVALID, "the body must be a JSON object, not an array"));
     }
-    read_json(bytes)
+    let value = read_json(bytes)?;
+    shape.check(bytes).map(|()| value)
 }
 
 fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {

@@ -7,6 +7,7 @@
 mod access;
 mod backend;
 mod backup;
+mod body_shape;
 mod cluster;
 mod convert;
 mod cursor;
