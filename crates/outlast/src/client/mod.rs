@@ -23,7 +23,7 @@ pub(crate) use self::interrupt::{after_changes, interrupted};
 use crate::cli::Global;
 use crate::endpoints;
 use crate::failed::{Exit, Failed};
-use crate::output::{Document, note};
+use crate::output::{Document, note, tolerant};
 
 /// Response timeout, not counting time that a request asks the server to wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -215,7 +215,7 @@ impl Client {
 }
 
 fn decode<T: DeserializeOwned>(request: &api::Request<T>, body: &[u8]) -> serde_json::Result<Document<T>> {
-    let json = if body.is_empty() { Value::Null } else { serde_json::from_slice(body)? };
+    let json = if body.is_empty() { Value::Null } else { tolerant::parse(body)? };
     Ok(Document { value: request.decode(body)?, json })
 }
 

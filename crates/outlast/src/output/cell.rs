@@ -16,7 +16,7 @@ const LETTERS_MAX: usize = 2_000;
 
 /// Strings without quotes, everything else as JSON.
 pub(crate) fn plain(value: &impl Serialize) -> String {
-    match serde_json::to_value(value) {
+    match super::tolerant::to_value(value) {
         Ok(Value::Null) => NOTHING.to_owned(),
         Ok(Value::String(text)) if text.is_empty() => NOTHING.to_owned(),
         Ok(Value::String(text)) => visible(&text),

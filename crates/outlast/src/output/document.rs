@@ -17,7 +17,7 @@ pub(crate) struct Document<T> {
 impl<T: Serialize> Document<T> {
     /// A document that the CLI itself produces.
     pub(crate) fn new(value: T) -> Self {
-        Self { json: serde_json::to_value(&value).expect("output types serialize to JSON"), value }
+        Self { json: super::tolerant::to_value(&value).expect("output types serialize to JSON"), value }
     }
 }
 

@@ -5,6 +5,7 @@
 pub(crate) mod cell;
 mod document;
 mod table;
+pub(crate) mod tolerant;
 
 use std::io::Write;
 
