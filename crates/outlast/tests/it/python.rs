@@ -59,7 +59,7 @@ scenarios!(python "tokens.py", every_wrong_answer_has_a_test:
     hubs_do_not_see_each_other,
     a_hub_name_that_cannot_be_is_refused,
     a_worker_that_sends_no_tokens_is_told_so_and_keeps_nothing,
-    a_compressed_message_is_refused_before_it_is_unpacked,
+    a_compressed_message_is_unpacked_only_up_to_the_limit,
 );
 
 scenarios!(with_kills python "lives.py", every_other_life_has_a_test:

@@ -386,3 +386,23 @@ async fn the_reason_of_a_rewind_or_a_suspension_is_short() {
     }
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_post_with_the_grpc_content_type_is_a_call() {
+    use tonic::client::GrpcService as _;
+
+    let bench = Bench::new().await;
+    let mut channel = bench.channel.clone();
+    for (method, kind, status) in [
+        ("POST", "text/plain", 415),
+        ("GET", "application/grpc", 405),
+        ("POST", "application/grpc+proto", 200),
+    ] {
+        let request = http::Request::builder().method(method).uri("/TaskHubSidecarService/Hello");
+        let request = request.header("content-type", kind).body(tonic::body::Body::empty()).unwrap();
+        std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+        assert_eq!(channel.call(request).await.unwrap().status().as_u16(), status, "{method} {kind}");
+    }
+    drop(channel);
+    bench.stop().await;
+}

@@ -312,3 +312,11 @@ async fn who_cannot_wait_for_what_he_has_started_is_told_where_it_is() {
     let started = api.plain("POST", "/runtime/webhooks/durabletask/orchestrators/Pay/p1?timeout=30").await;
     assert_eq!((started.status.as_u16(), &started.json()["id"]), (202, &"p1".into()), "{}", started.text);
 }
+
+#[tokio::test]
+async fn a_purge_that_runs_out_of_time_is_marked_incomplete() {
+    let instances = (0..70).map(|id: u8| (id.to_string(), instance(&id.to_string(), Status::Completed)));
+    let api = Api::new(Fake::natural(instances.collect(), Vec::new()).slow());
+    let purged = api.plain("DELETE", &format!("{BASE}/instances?createdTimeFrom=2000-01-01")).await;
+    assert_eq!(purged.text, r#"{"instancesDeleted":64,"isComplete":false}"#);
+}

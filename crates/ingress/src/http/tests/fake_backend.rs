@@ -30,6 +30,12 @@ impl Backend for Fake {
         Arc::new(platform::fault::SimClock::new(Duration::ZERO))
     }
 
+    /// Without `time`, each command takes a second.
+    fn monotonic(&self) -> Duration {
+        let commands = if self.lacks == "time" { self.asked.lock().unwrap().len() } else { 0 };
+        Duration::from_secs(commands.try_into().unwrap())
+    }
+
     fn fresh_id(&self) -> String {
         "0123456789abcdef0123456789abcdef".to_owned()
     }

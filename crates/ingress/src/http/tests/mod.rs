@@ -34,7 +34,7 @@ use super::*;
 
 /// A made-up node: one hub `orders` and the instances it is given.
 pub(super) struct Fake {
-    /// What it needs and does not have: `data`, `seeds` or `patience`.
+    /// What it needs and does not have: `data`, `seeds`, `patience` or `time`.
     lacks: &'static str,
     /// The reply to every command; `None`: what the instance it is about suggests.
     reply: Option<Reply>,
@@ -94,6 +94,11 @@ impl Fake {
     /// A node whose replies follow from its instances.
     pub(super) fn natural(instances: BTreeMap<String, Instance>, history: Vec<HistoryEvent>) -> Self {
         Self { reply: None, instances, history, ..Self::default() }
+    }
+
+    /// The same node, on which each command takes a second.
+    pub(super) fn slow(self) -> Self {
+        Self { lacks: "time", ..self }
     }
 
     /// The same node with entities.

@@ -43,6 +43,10 @@ def main(address, hub, token_file):
             client.schedule_new_orchestration(greeting, input="ann"), timeout=60
         )
         assert done.serialized_output == '"hello ann"', done
+    as_dapr = [("taskhub", hub.upper()), ("dapr-api-token", token[1].removeprefix("Bearer "))]
+    client = TaskHubGrpcClient(host_address=address, secure_channel=True, metadata=as_dapr)
+    assert client.get_orchestration_state(done.instance_id)
+    refused(grpc.StatusCode.UNAUTHENTICATED, host_address=address, metadata=[("dapr-api-token", "wrong")])
     refused(grpc.StatusCode.UNAUTHENTICATED, host_address=address, metadata=[("taskhub", hub)])
     refused(grpc.StatusCode.PERMISSION_DENIED, host_address=address, metadata=[("taskhub", "other"), token])
 

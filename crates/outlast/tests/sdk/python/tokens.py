@@ -230,13 +230,13 @@ def a_worker_that_sends_no_tokens_is_told_so_and_keeps_nothing(hand):
 
 
 @scenario
-def a_compressed_message_is_refused_before_it_is_unpacked(hand):
-    bomb = pb.CreateInstanceRequest(name="bomb", input=wrappers_pb2.StringValue(value="x" * (8 << 20)))
+def a_compressed_message_is_unpacked_only_up_to_the_limit(hand):
+    bomb = pb.CreateInstanceRequest(name="bomb", input=wrappers_pb2.StringValue(value="x" * (18 << 20)))
     try:
         hand.stub.StartInstance(bomb, timeout=DEADLINE, compression=grpc.Compression.Gzip)
     except grpc.RpcError as error:
-        assert error.code() == grpc.StatusCode.UNIMPLEMENTED, error
-        assert dict(error.trailing_metadata())["outlast-code"] == "OL-2022", error
+        assert error.code() == grpc.StatusCode.OUT_OF_RANGE, error
+        assert dict(error.trailing_metadata())["outlast-code"] == "OL-2020", error
     else:
         raise AssertionError("a compressed message was taken")
     hand.start()

@@ -1,0 +1,16 @@
+"""Assertions shared by the dialect scenarios."""
+
+from collections.abc import Callable
+
+import grpc
+
+TIMEOUT = 60
+
+
+def refusal(call: Callable[[], object]) -> str:
+    """The gRPC status, error code and message of a call that must fail."""
+    try:
+        call()
+    except grpc.RpcError as error:
+        return f"{error.code().name} {dict(error.trailing_metadata()).get('outlast-code')} {error.details()}"
+    raise AssertionError("the call succeeded")
