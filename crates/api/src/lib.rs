@@ -17,6 +17,7 @@ mod access;
 mod backup;
 mod client;
 mod cluster;
+mod collections;
 mod data_loss;
 mod entities;
 mod events;
@@ -44,6 +45,7 @@ pub use access::*;
 pub use backup::*;
 pub use client::{MaybeQueued, Operation, Request, percent_encode};
 pub use cluster::*;
+pub use collections::*;
 pub use data_loss::*;
 pub use entities::*;
 pub use events::*;
@@ -75,6 +77,7 @@ pub fn operations() -> Vec<Operation> {
         access::operations(),
         backup::operations(),
         cluster::operations(),
+collections::operations(),
         entities::operations(),
         events::operations(),
         health::operations(),

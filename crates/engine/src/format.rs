@@ -7,6 +7,7 @@ use prost::Message as _;
 
 use crate::catalog::encoding::WireReply;
 use crate::catalog::{Lease, LeaseChange, rows as catalog};
+use crate::partition::collections::rows as collections;
 use crate::partition::command::Message;
 use crate::partition::feed::backup::{BACKUP_PROBLEMS, BackupProblemsRow};
 use crate::partition::feed::rows as feed;
@@ -81,6 +82,8 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         schedules::SCHEDULE => is::<schedules::ScheduleRow>(value),
         schedules::DUE => is::<schedules::DueRow>(value),
         singletons::SINGLETON => is::<singletons::Singleton>(value),
+        collections::COLLECTION => is::<collections::Collection>(value),
+        collections::ITEM => is::<collections::Item>(value),
         purges::PURGE => is::<purges::PurgeRecord>(value),
         BACKUP_PROBLEMS => is::<BackupProblemsRow>(value),
         maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),

@@ -50,6 +50,13 @@ pub const LOCK_LOST_ON_LEADER_CHANGE: &str = "lock-lost-on-leader-change";
 /// An orchestration ends and its locks stay.
 pub const LOCK_KEPT_AFTER_THE_END: &str = "lock-kept-after-the-end";
 
+/// A transaction commits although its process has lost the active role.
+pub const STALE_PROCESS_COMMITS: &str = "stale-process-commits";
+/// The writes before a transaction's failed check are kept.
+pub const CONFLICT_KEEPS_EARLIER_WRITES: &str = "conflict-keeps-earlier-writes";
+/// A dequeue removes the head even if the consumer read another item.
+pub const QUEUE_HEAD_UNCHECKED: &str = "queue-head-unchecked";
+
 /// A schedule is fired before its time where a clock runs ahead.
 pub const SCHEDULE_FIRED_EARLY: &str = "schedule-fired-early";
 /// A tick counts again although it was run.
@@ -161,6 +168,9 @@ pub const ALL: &[&str] = &[
     LEASE_OF_TWO_APPS,
     LEASE_TOLD_AGAIN,
     SINGLETON_TAKEN_EARLY,
+    STALE_PROCESS_COMMITS,
+    CONFLICT_KEEPS_EARLIER_WRITES,
+    QUEUE_HEAD_UNCHECKED,
     DEED_WITHOUT_THE_ONE_BEFORE,
     CHANGE_DONE_AGAIN,
     NODE_LEASE_WITHOUT_MARGIN,

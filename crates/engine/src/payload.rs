@@ -230,6 +230,7 @@ fn visit_command<E>(
         | Command::MarkStuck(_)
         | Command::ForceTerminate(_)
         | Command::ConfigureFeed(_)
+        | Command::Transact(_)
         | Command::HoldSingleton(_)
         | Command::TellOfLease(_)
         | Command::ReportBackup(_)

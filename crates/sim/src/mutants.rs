@@ -171,6 +171,10 @@ const RECOVERIES: &[&str] = &[
 
 /// Seeded bugs that sit in what is not simulated, such as routing, or what no run reaches: tests of their own crates play these.
 const ELSEWHERE: &[&str] = &[
+    // Found by the engine's simulation of concurrent transactions.
+    "stale-process-commits",
+    "conflict-keeps-earlier-writes",
+    "queue-head-unchecked",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "same-heir-asked-for-ever",

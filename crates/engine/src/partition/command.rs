@@ -12,6 +12,8 @@ pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 use std::collections::BTreeMap;
 
 use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext, WorkflowVersion};
+use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext};
+use crate::partition::collections::Transact;
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
     AcknowledgeFeed, ConfigureFeed, ReportBackup, ResendEvents, TellOfLease,
@@ -37,7 +39,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160"
     )]
     pub command: Option<Command>,
 }
@@ -119,6 +121,9 @@ pub enum Command {
     /// Client: hold a singleton, or let it go.
     #[prost(message, tag = "29")]
     HoldSingleton(HoldSingleton),
+    /// Client: change dictionaries and queues atomically. From edition 5 on.
+    #[prost(message, tag = "160")]
+    Transact(Transact),
     /// Worker: an orchestrator turn's answer.
     #[prost(message, tag = "30")]
     CompleteOrchestrationTurn(CompleteOrchestrationTurn),

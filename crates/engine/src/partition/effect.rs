@@ -194,6 +194,10 @@ pub enum Refusal {
     ScheduleChanged,
     /// The caller's key is remembered for a request with another name or input.
     KeyReused,
+    /// A key or queue head no longer has the version that the transaction read.
+    Conflict,
+    /// The transaction's fence is not that of the partition's active process.
+    Fenced,
     /// The entry references a missing or incomplete payload, which must be uploaded again.
     PayloadMissing,
 }

@@ -4,6 +4,7 @@
 //! [`outstanding`] derives unfinished effects from the rows, and [`view`] holds the queries.
 
 pub(crate) mod apply;
+pub mod collections;
 pub mod command;
 pub mod effect;
 pub mod entities;

@@ -60,6 +60,8 @@ impl Command {
             (&command.request, &signal.operation, &signal.input)
         } else if let Self::PutSchedule(put) = self {
             return put.fingerprint;
+        } else if let Self::Transact(transaction) = self {
+            return transaction.fingerprint();
         } else {
             return None;
         };
@@ -87,6 +89,7 @@ impl Command {
             Self::PutSchedule(command) => Some(&mut command.request),
             Self::ChangeSchedule(command) => Some(&mut command.request),
             Self::ImportInstance(command) => Some(&mut command.request),
+            Self::Transact(command) => Some(&mut command.request),
             Self::HoldSingleton(command) => Some(&mut command.request),
             Self::StorePayload(_)
             | Self::CompleteOrchestrationTurn(_)

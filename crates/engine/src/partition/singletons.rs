@@ -11,9 +11,10 @@
 use std::time::Duration;
 
 use crate::mutants;
+use crate::partition::collections::ACTIVE_PROCESS;
 use crate::partition::command::{Moment, RequestId};
 use crate::partition::effect::Reply;
-use crate::partition::state::meta::MetaRow;
+use crate::partition::state::meta::{FENCE_LINEAGE_SHIFT, MetaRow};
 use crate::partition::state::{State, keys};
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Row, Transaction, WorkingSet};
 use crate::time::Timestamp;
@@ -56,6 +57,18 @@ pub struct Singleton {
 
 impl Row for Singleton {}
 
+impl Singleton {
+    /// The lineage in which it was acquired.
+    pub fn lineage(&self) -> u64 {
+        self.number >> FENCE_LINEAGE_SHIFT
+    }
+
+    /// A restore or recovery ends an active process's role, because the process may have cached lost writes.
+    fn is_revoked(&self, name: &str, lineage: u64) -> bool {
+        name == ACTIVE_PROCESS && self.lineage() != lineage
+    }
+}
+
 fn key(name: &str) -> Key {
     KeyBuilder::room(SINGLETON).text(name).key()
 }
@@ -66,7 +79,7 @@ pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> 
     let is_over = |held: &Singleton| {
         Timestamp::from(held.until) <= at || mutants::active(mutants::SINGLETON_TAKEN_EARLY)
     };
-    let held = known.as_ref().filter(|held| !is_over(held));
+    let held = known.as_ref().filter(|held| !is_over(held) && !held.is_revoked(&command.name, state.meta.lineage));
     let until = at.plus(Duration::from_secs(command.seconds.into()));
     let next = match held {
         Some(held) if held.holder != command.holder => return Ok(Reply::Unchanged),
@@ -93,5 +106,5 @@ pub fn singleton(rows: &WorkingSet, name: &str, now: Timestamp) -> Result<Option
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let held: Option<Singleton> = tx.get(&key(name))?;
-    Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at().max(now)))
+    Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at().max(now) && !held.is_revoked(name, meta.lineage)))
 }

@@ -98,6 +98,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::ForceTerminate(_) => "force_terminate",
         Command::ConfigureFeed(_) => "configure_feed",
         Command::TellOfLease(_) => "tell_of_lease",
+        Command::Transact(_) => "transact",
         Command::HoldSingleton(_) => "hold_singleton",
         Command::AcknowledgeFeed(_) => "acknowledge_feed",
         Command::PutSchedule(_) => "put_schedule",

@@ -9,6 +9,7 @@ mod backend;
 mod backup;
 mod body_shape;
 mod cluster;
+mod collections;
 mod convert;
 mod cursor;
 mod data_loss;

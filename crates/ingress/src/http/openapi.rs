@@ -141,6 +141,9 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         "name" if path.contains("/schedules/") || path.contains("/credentials/") => {
             (1, 64, "^[A-Za-z0-9._-]+$")
         }
+        "name" if path.contains("/dictionaries/") || path.contains("/queues/") => (1, 256, PRINTABLE),
+        "key" if path.contains("/dictionaries/") => (1, 1_024, PRINTABLE),
+        "partition_key" => (1, 1_000, PRINTABLE),
         // With two `@` they must fit in an ID.
         "name" | "key" if path.ends_with("/entities/{name}/{key}") => {
             (1, 997, "^[^@\\x00-\\x1f\\x7f-\\x9f]+$")

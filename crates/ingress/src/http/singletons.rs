@@ -21,7 +21,14 @@ use super::routes::actions::Idempotency;
 const SECONDS_MAX: u32 = 24 * 60 * 60;
 const HOLDER_CHARS_MAX: usize = 256;
 
-fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
+pub(super) fn check_seconds(seconds: u32) -> Result<(), Problem> {
+    if !(1..=SECONDS_MAX).contains(&seconds) {
+        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` must be 1 to 86400"));
+    }
+    Ok(())
+}
+
+pub(super) fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
     let is_name =
         (1..=HOLDER_CHARS_MAX).contains(&holder.chars().count()) && !holder.chars().any(char::is_control);
     let invalid = || Problem::new(code, "`holder` must be 1 to 256 printable characters");
@@ -70,9 +77,7 @@ async fn hold(
 ) -> Result<JsonBody<Singleton>, Problem> {
     app.allow(Action::Write, Resource::Hub(&path.hub))?;
     parse_root_id(path.id.as_str())?;
-    if !(1..=SECONDS_MAX).contains(&new.seconds) {
-        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` must be 1 to 86400"));
-    }
+    check_seconds(new.seconds)?;
     let (name, holder) = (path.id.as_str().to_owned(), checked(new.holder, &codes::BODY_INVALID)?);
     let command = HoldSingleton {
         name: name.clone(),

@@ -343,6 +343,8 @@ async fn work_of_every_kind(server: &Server) -> Bench {
     };
     bench.client.purge_instances(purge).await.expect("accepted");
     bench.one_operation().await;
+    let http = crate::suites::Client(server.http()[0]);
+    http.call("DELETE", "/api/v1/hubs/default/dictionaries/stock/bolts", None).await;
     bench.start("in hand", String::new()).await;
     bench.start("waiting", String::new()).await;
     bench

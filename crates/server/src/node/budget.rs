@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError};
 
+use engine::partition::collections::Verb;
 use engine::partition::command::Command;
 use engine::partition::schedules::command::Change;
 use platform::Disk;
@@ -126,6 +127,7 @@ fn brings_work(command: &Command) -> bool {
         | Command::SignalEntity(_)
         | Command::PutSchedule(_)
         | Command::FireSchedule(_) => true,
+        Command::Transact(transaction) => transaction.has(Verb::Put),
         Command::ChangeSchedule(changed) => matches!(changed.change, Some(Change::Trigger(_))),
         Command::Suspend(_)
         | Command::Resume(_)

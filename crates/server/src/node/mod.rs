@@ -8,6 +8,7 @@
 pub mod access;
 pub mod budget;
 pub mod cluster;
+mod collections;
 mod completions;
 pub mod credentials;
 pub mod evidence;

@@ -56,6 +56,7 @@ impl Counted {
             | Command::ChangeSchedule(_)
             | Command::FireSchedule(_)
             | Command::ConfigureFeed(_)
+            | Command::Transact(_)
             | Command::HoldSingleton(_)
             | Command::TellOfLease(_)
             | Command::ReportBackup(_)

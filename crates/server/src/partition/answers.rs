@@ -4,6 +4,7 @@
 //! immediately, because it has no external effect. An activity is offered only once its cause is as
 //! durable as the hub requires.
 
+use engine::partition::collections;
 use engine::partition::relations;
 use std::sync::Arc;
 
@@ -121,6 +122,10 @@ impl Partition {
                 self.see(|rows| feed::dead_letters(rows, subscription, *after, *limit))?,
             ),
             Query::Members => self.members(),
+            Query::Collections(read) => {
+let now = self.time.at(self.node_time);
+QueryResult::Collections(Box::new(self.see(|rows| collections::read(rows, read, now))?))
+}
             Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
             Query::Fitness(asked) => QueryResult::Fitness(self.fitness(asked)?),
             Query::Meta => QueryResult::Meta(self.told_meta()?),

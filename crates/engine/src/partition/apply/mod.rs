@@ -29,7 +29,7 @@ use crate::partition::command::{Command, RequestId};
 use crate::partition::effect::{Effect, Effects, Refusal, Reply};
 use crate::partition::state::payloads::Named;
 use crate::partition::state::{Outcome, State};
-use crate::partition::{feed, import, schedules, singletons};
+use crate::partition::{collections, feed, import, schedules, singletons};
 use crate::rows::{Loaded, WorkingSet};
 use crate::time::Timestamp;
 
@@ -89,6 +89,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::Sweep(c) => sweep::apply(state, c),
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),
         Command::ForceTerminate(c) => answer(state, |s| terminate::apply_force(s, c)),
+        Command::Transact(c) => client(state, call(&c.request), |s| collections::apply::transact(s, c)),
         Command::HoldSingleton(c) => client(state, call(&c.request), |s| singletons::hold(s, c)),
         Command::ImportInstance(c) => client(state, call(&c.request), |s| import::apply::import(s, c)),
         Command::ReportBackup(c) => answer(state, |s| feed::backup::report(s, c)),

@@ -5,6 +5,7 @@
 //! later.
 
 use crate::id::{EntityId, InstanceId, LogId, PartitionId, fmix64, fnv1a64};
+use crate::partition::collections::rows::{COLLECTION, ITEM};
 use crate::partition::command::{RequestId, Section};
 use crate::partition::feed::rows::{EVENT, LETTER};
 use crate::partition::maintenance::MAINTENANCE;
@@ -208,5 +209,5 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
 /// Whether a row of this key may name large payloads: not those themselves, the partition's own
 /// row, or the feed's, where the end of a name and the tag behind it could pass for one.
 pub(crate) fn holds_references(key: &Key) -> bool {
-    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE | PURGE)
+    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE | PURGE | COLLECTION | ITEM)
 }

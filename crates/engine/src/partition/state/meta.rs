@@ -9,6 +9,9 @@ use crate::partition::state::status::StatusName;
 use crate::rows::Row;
 use crate::time::Timestamp;
 
+/// The bits of a fencing token above these hold its lineage.
+pub(crate) const FENCE_LINEAGE_SHIFT: u32 = 40;
+
 /// The partition's owner, applied position, counters and state digest.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MetaRow {
@@ -112,7 +115,7 @@ impl MetaRow {
 
     /// Allocates a fencing token higher than all earlier ones, even across a lineage change.
     pub(crate) fn take_fence(&mut self) -> u64 {
-        (self.lineage << 40) | self.take_number()
+        (self.lineage << FENCE_LINEAGE_SHIFT) | self.take_number()
     }
 
     /// The highest number given.

@@ -16,6 +16,7 @@ mod recovery;
 mod reference;
 mod request;
 mod start;
+mod stateful;
 mod storage;
 mod topic;
 mod work;
@@ -29,6 +30,7 @@ pub use recovery::*;
 pub use reference::reference_page;
 pub use request::*;
 pub use start::*;
+pub use stateful::*;
 pub use storage::*;
 pub use topic::*;
 pub use work::*;
@@ -94,6 +96,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         RECOVERY_CODES,
         OFFLINE_CODES,
         DIAGNOSIS_CODES,
+        STATEFUL_CODES,
         TOPIC_CODES,
         STORAGE_CODES,
     ]

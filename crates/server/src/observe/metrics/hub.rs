@@ -39,6 +39,14 @@ pub struct HubMetrics {
     pub activity_seconds: Histogram,
     /// Entity operations that workers have done, failed ones too.
     pub operations: Counter,
+    /// Transactions that committed.
+    pub transactions_committed: Counter,
+    /// Transactions refused because a version had changed.
+    pub transactions_conflicted: Counter,
+    /// Transactions refused because their process was no longer active.
+    pub transactions_fenced: Counter,
+    /// Checks and writes in committed transactions.
+    pub transaction_operations: Counter,
     /// Entity batches accepted from workers.
     pub batches: Counter,
     /// From handing a batch to a worker to its answer.
@@ -107,6 +115,8 @@ pub(super) struct HubFamilies {
     pub(super) activity_seconds: Histograms,
     pub(super) activity_wait_seconds: Histograms,
     pub(super) operations: Counters,
+    pub(super) transactions: Counters,
+    pub(super) transaction_operations: Counters,
     pub(super) batches: Counters,
     pub(super) batch_seconds: Histograms,
     pub(super) timer_lateness_seconds: Histograms,
@@ -143,6 +153,8 @@ impl HubFamilies {
             activity_seconds: seconds(),
             activity_wait_seconds: seconds(),
             operations: Counters::default(),
+transactions: Counters::default(),
+transaction_operations: Counters::default(),
             batches: Counters::default(),
             batch_seconds: seconds(),
             timer_lateness_seconds: seconds(),
@@ -185,6 +197,10 @@ impl HubFamilies {
             activity_seconds: self.activity_seconds.get_or_create_owned(&plain),
             activity_wait_seconds: self.activity_wait_seconds.get_or_create_owned(&plain),
             operations: self.operations.get_or_create_owned(&plain),
+transactions_committed: self.transactions.get_or_create_owned(&and("result", "committed")),
+transactions_conflicted: self.transactions.get_or_create_owned(&and("result", "conflicted")),
+transactions_fenced: self.transactions.get_or_create_owned(&and("result", "fenced")),
+transaction_operations: self.transaction_operations.get_or_create_owned(&plain),
             batches: self.batches.get_or_create_owned(&plain),
             batch_seconds: self.batch_seconds.get_or_create_owned(&plain),
             timer_lateness_seconds: self.timer_lateness_seconds.get_or_create_owned(&plain),
@@ -222,6 +238,8 @@ impl HubFamilies {
             &self.turns,
             &self.activities,
             &self.operations,
+&self.transactions,
+&self.transaction_operations,
             &self.batches,
             &self.redelivered,
             &self.work_bytes,
@@ -253,7 +271,7 @@ impl HubFamilies {
             |name, values: &[&'static str]| values.iter().map(|value| (name, *value)).collect::<Vec<_>>();
         let more = [
             of("status", &["pending", "running", "suspended", "completed", "failed", "terminated"]),
-            of("result", &["completed", "failed", "taken", "refused", "missed"]),
+            of("result", &["completed", "failed", "taken", "refused", "missed", "committed", "conflicted", "fenced"]),
             of("kind", &["turn", "activity", "entity"]),
             of("trouble", &["orphaned", "deadlock"]),
         ];

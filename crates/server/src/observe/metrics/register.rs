@@ -179,6 +179,7 @@ impl Register {
             hubs.activity_wait_seconds.clone(),
         );
         self.entities(hubs);
+self.collections(hubs);
         self.seconds(
             "timer_lateness",
             "hub",
@@ -233,6 +234,13 @@ impl Register {
             "Workers rejected because another app owns the task hub",
             hubs.workers_refused.clone(),
         );
+    }
+
+    fn collections(&mut self, hubs: &HubFamilies) {
+        let help = "Transactions on dictionaries and queues: committed, conflicted or fenced";
+        self.add("transactions", "hub, result", help, hubs.transactions.clone());
+        let help = "Checks and writes in committed transactions";
+        self.add("transaction_operations", "hub", help, hubs.transaction_operations.clone());
     }
 
     fn entities(&mut self, hubs: &HubFamilies) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 pub use control::replicas::ReplicationProgress;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
+use engine::partition::collections;
 use engine::partition::command::Parent;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
@@ -149,6 +150,8 @@ pub enum Query {
     Members,
     /// Whether workers at another site could run the partition's work.
     Fitness(WorkerCoverage),
+    /// A partition's dictionaries and queues. From edition 5 on.
+    Collections(Box<collections::Read>),
     /// Who holds a singleton.
     Singleton {
         /// Its name.
@@ -223,6 +226,7 @@ impl Query {
             | Self::Instances { .. }
             | Self::Search { .. }
             | Self::History { .. }
+            | Self::Collections(_)
             | Self::Entity { .. }
             | Self::Schedule { .. }
             | Self::Schedules { .. }
@@ -280,6 +284,8 @@ pub enum QueryResult {
     Members(replication::Membership, ReplicationProgress),
     /// To [`Query::Fitness`].
     Fitness(WorkerCoverage),
+    /// To [`Query::Collections`].
+    Collections(Box<collections::ReadResult>),
     /// To [`Query::Singleton`]; `None` if it is free.
     Singleton(Option<Singleton>),
     /// To [`Query::Meta`].
@@ -332,6 +338,7 @@ impl QueryResult {
             }
             Self::History(Some(page)) => page.events.iter().map(|recorded| recorded.event.len()).sum(),
             Self::Entity(Some(entity)) => entity.state.as_ref().map_or(0, String::len),
+            Self::Collections(result) => result.encoded_len(),
             Self::Schedule(Some(schedule)) => of_schedule(schedule),
             Self::Schedules(schedules) => schedules.iter().map(of_schedule).sum(),
             _ => 0,

@@ -24,6 +24,8 @@ numbered!(Refusal:
     PayloadMissing = 12,
     ScheduleChanged = 13,
     KeyReused = 14,
+    Conflict = 15,
+    Fenced = 16,
 );
 
 #[derive(Clone, PartialEq, Message)]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use engine::id::{HubId, InstanceId};
 use engine::partition::StatusName;
+use engine::partition::collections;
 use engine::partition::command::{Moment, Parent};
 use engine::partition::maintenance::ParkedId;
 use engine::partition::search::Search;
@@ -22,7 +23,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -88,6 +89,8 @@ enum Kind {
     Fitness(WorkerCoverage),
     #[prost(message, tag = "23")]
     Singleton(One),
+    #[prost(message, tag = "160")]
+    Collections(Box<collections::Read>),
     #[prost(message, tag = "24")]
     Children(Children),
     #[prost(message, tag = "30")]
@@ -282,6 +285,7 @@ fn wire(question: &Query) -> Kind {
         Query::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
         Query::Members => Kind::Members(()),
         Query::Fitness(asked) => Kind::Fitness(asked.clone()),
+Query::Collections(read) => Kind::Collections(read.clone()),
         Query::Singleton { name } => Kind::Singleton(one(name, false)),
         Query::Credentials => Kind::Credentials(()),
         Query::Reports => Kind::Reports(()),
@@ -349,6 +353,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::LeaseChanges(hub) => Query::LeaseChanges { hub: HubId(hub) },
         Kind::Members(()) => Query::Members,
         Kind::Fitness(asked) => Query::Fitness(asked),
+Kind::Collections(read) => Query::Collections(read),
         Kind::Singleton(One { name, .. }) => Query::Singleton { name },
         Kind::Credentials(()) => Query::Credentials,
         Kind::Reports(()) => Query::Reports,

@@ -8,6 +8,7 @@ use engine::catalog::encoding::{WireHub, WireNode, WirePlacement};
 use engine::catalog::health::Report;
 use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{Approval, ClusterSettings, Lease, LeaseChange, PlacementView};
+use engine::partition::collections;
 use engine::partition::feed::FeedStatus;
 use engine::partition::maintenance::{Cursors, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
@@ -31,7 +32,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -100,6 +101,8 @@ enum Kind {
     Fitness(WorkerCoverage),
     #[prost(message, tag = "23")]
     Singleton(Found<Singleton>),
+    #[prost(message, tag = "160")]
+    Collections(Box<collections::ReadResult>),
     #[prost(message, tag = "24")]
     Children(List<Child>),
     #[prost(message, tag = "30")]
@@ -203,6 +206,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
         Ok(QueryResult::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
         Ok(QueryResult::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
+Ok(QueryResult::Collections(result)) => Kind::Collections(result.clone()),
         Ok(QueryResult::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
         Ok(QueryResult::Members(members, _)) => Kind::Members(members.encode()),
         Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
@@ -265,6 +269,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Leases(leases) => QueryResult::Leases(leases.items),
         Kind::LeaseChanges(changes) => QueryResult::LeaseChanges(changes.items),
         Kind::Fitness(fitness) => QueryResult::Fitness(fitness),
+Kind::Collections(result) => QueryResult::Collections(result),
         Kind::Singleton(held) => QueryResult::Singleton(held.found),
         Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
         Kind::Reports(reports) => QueryResult::Reports(reports.items),

@@ -23,6 +23,7 @@ use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::search::{Matches, Search};
+use engine::partition::collections::{ItemScan, ReadResult, Selection};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
     Child, Counts, EntitiesFilter, EntitiesKind, EntitiesPage, EntityView, Finished, HistoryPage,
@@ -241,6 +242,7 @@ fn questions() -> Vec<Query> {
         Query::LeaseChanges { hub: HubId(3) },
         Query::Members,
         Query::Fitness(fitness()),
+Query::Collections(Box::new(Selection::Items(ItemScan { limit: 3, ..Default::default() }).into())),
         Query::Singleton { name: "cron".to_owned() },
         Query::Credentials,
         Query::Approvals,
@@ -380,6 +382,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),
         QueryResult::Fitness(fitness()),
+QueryResult::Collections(Box::new(ReadResult { next: Some("k".to_owned()), ..Default::default() })),
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
@@ -462,6 +465,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Credentials => 21,
         Query::Deeds { .. } => 22,
         Query::Fitness(_) => 23,
+Query::Collections(_) => 38,
         Query::Singleton { .. } => 24,
         Query::Approvals => 25,
         Query::Reports => 26,
@@ -506,6 +510,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Credentials(_) => 20,
         QueryResult::Deeds(_) => 21,
         QueryResult::Fitness(_) => 22,
+QueryResult::Collections(_) => 36,
         QueryResult::Singleton(_) => 23,
         QueryResult::Approvals(_) => 24,
         QueryResult::Reports(_) => 25,
@@ -530,7 +535,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 38);
+    assert_no_gap(questions().iter().map(variant_of_question), 39);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -538,7 +543,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 36);
+    assert_no_gap(answers().iter().map(variant_of_answer), 37);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));
@@ -550,7 +555,7 @@ fn every_answer_is_read_as_it_was_given() {
 #[test]
 fn every_outcome_is_read_as_it_was_given() {
     assert_eq!(Refusal::of(12), Some(Refusal::PayloadMissing));
-    assert_eq!(outcomes().len(), 17 + 14 + 30, "each reason and each refusal once");
+    assert_eq!(outcomes().len(), 17 + 16 + 30, "each reason and each refusal once");
     for given in outcomes() {
         assert_eq!(read_outcome(outcome(&given)), Ok(given));
     }
