@@ -124,6 +124,9 @@ pub struct RestorePreview {
     /// The same for entities.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entities: Option<Differences>,
+    /// The same for dictionaries and queues, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub collections: Option<Differences>,
     /// Activities that may run again: open at the restore point, or scheduled after it.
     pub activities: RepeatedWork,
     /// Timers and delayed starts that are overdue, and fire as soon as the hub is thawed.

@@ -138,6 +138,9 @@ pub struct BackupDiff {
     pub instances: Differences,
     /// Compared by state size, pending operations, lock holder and modification time.
     pub entities: Differences,
+    /// Dictionaries and queues, compared per partition by size and last write. Absent if neither side has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub collections: Option<Differences>,
 }
 
 /// Exact counts, and a bounded sample of the differences.

@@ -96,11 +96,13 @@ fn preview(plan: &PlannedRestore) -> Markup {
                 (view::table(&["Kind", "Unchanged", "Rolled back", "Left out", "Brought back"], &html! {
                     (counts("Instances", preview.instances.as_ref()))
                     (counts("Entities", preview.entities.as_ref()))
+                    @if preview.collections.is_some() { (counts("Collections", preview.collections.as_ref())) }
                 }))
                 details {
                     summary { "Examples of differences" }
                     (view::table(&["ID", "At the restore point", "Now"], &html! {
-                        @for it in preview.instances.iter().chain(&preview.entities).flat_map(|it| &it.samples) {
+                        @for it in preview.instances.iter().chain(&preview.entities).chain(&preview.collections)
+                            .flat_map(|it| &it.samples) {
                             tr {
                                 td.id { (it.id) }
                                 td { (it.before.as_deref().unwrap_or("Absent")) }

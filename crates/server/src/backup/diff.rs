@@ -1,4 +1,4 @@
-//! Compares the instances and entities of a cut with a live hub or another cut.
+//! Compares the instances, entities and collections of a cut with a live hub or another cut.
 //!
 //! Partitions list their rows by id, so two of them are merged with one page of each in memory. If the partition counts
 //! differ, every pair of partitions is merged, restricted to the ids that belong to both.
@@ -10,6 +10,7 @@ use api::{BackupDiff, Difference, Differences};
 use archive::show_time;
 use archive::stage::{Meter, Source, StagedTable, stage_hub};
 use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::partition::collections::{self, Collection, ItemScan, Kind, Read, Selection};
 use engine::partition::view::{
     self, EntitiesFilter, EntitiesKind, EntityView, InstanceView, InstancesFilter,
 };
@@ -22,6 +23,7 @@ use crate::node::Hub;
 /// Items of each kind that a report names, unless the caller asks for another number.
 pub const SAMPLES: usize = 20;
 pub(super) const PAGE_ROWS: usize = 500;
+const PAGE_COLLECTIONS: u32 = 200;
 
 /// What a cut is compared with.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub(super) enum Other {
 enum Table<'a> {
     Live(&'a Hub, PartitionId),
     Staged(&'a mut StagedTable),
+    /// A partition that only the other side has.
+    Absent,
 }
 
 /// The kind of rows to list, and the id after which the next page starts.
@@ -50,6 +54,7 @@ enum Table<'a> {
 enum Cursor {
     Instances(Option<InstanceId>),
     Entities(Option<EntityId>),
+    Collections(PartitionId, Kind, Option<String>),
 }
 
 /// The compared properties of an instance or entity.
@@ -84,14 +89,46 @@ impl From<EntityView> for Item {
     }
 }
 
+impl Item {
+    /// The name comes last in the id, so that ids are ordered as the partition lists them.
+    fn of_collection(partition: PartitionId, kind: Kind, it: &Collection) -> Result<Self, BackupError> {
+        let kind = if kind == Kind::Queue { "queue" } else { "dictionary" };
+        let id = InstanceId::parse(&format!("partition {partition} {kind} {}", it.name));
+        Ok(Self {
+            id: id.map_err(|why| BackupError::Refused(format!("{kind} {:?}: {why}", it.name)))?,
+            execution: it.version.to_string(),
+            summary: format!("count {}, {} B", it.count, it.bytes),
+            updated: it.modified.into(),
+        })
+    }
+}
+
 impl Table<'_> {
     async fn page(&mut self, cursor: Cursor) -> Result<(Vec<Item>, Option<Cursor>), BackupError> {
         // Staged tables never suspend, and cancellation needs a suspension point.
         tokio::task::yield_now().await;
         Ok(match cursor {
+            Cursor::Collections(partition, kind, after) => {
+                let scan = ItemScan { kind: kind.into(), after, limit: PAGE_COLLECTIONS, ..ItemScan::default() };
+                let selection = Selection::Collections(scan);
+                let page = match self {
+                    Self::Absent => return Ok((Vec::new(), None)),
+                    Self::Live(hub, id) => hub.bulk().run(hub.read_collections(*id, selection)).await??,
+                    Self::Staged(table) => {
+                        let read = Read::from(selection);
+                        table.view(|rows| collections::read(rows, &read, Timestamp::ZERO))?
+                    }
+                };
+                let items = page.collections.iter().map(|it| Item::of_collection(partition, kind, it));
+                (
+                    items.collect::<Result<Vec<_>, _>>()?,
+                    page.next.map(|name| Cursor::Collections(partition, kind, Some(name))),
+                )
+            }
             Cursor::Instances(after) => {
                 let all = InstancesFilter::default();
                 let page = match self {
+Self::Absent => return Ok((Vec::new(), None)),
                     Self::Live(hub, id) => {
                         hub.bulk().run(hub.instances(*id, all, after, PAGE_ROWS)).await??
                     }
@@ -107,6 +144,7 @@ impl Table<'_> {
             Cursor::Entities(after) => {
                 let all = EntitiesFilter { kind: EntitiesKind::All, ..EntitiesFilter::default() };
                 let page = match self {
+Self::Absent => return Ok((Vec::new(), None)),
                     Self::Live(hub, id) => hub.bulk().run(hub.entities(*id, all, after, PAGE_ROWS)).await??,
                     Self::Staged(table) => {
                         table.view(|rows| view::entities(rows, &all, after.as_ref(), PAGE_ROWS))?
@@ -145,11 +183,18 @@ pub(super) struct Comparison {
     samples: usize,
     pub(super) instances: Differences,
     pub(super) entities: Differences,
+    collections: Differences,
 }
 
 impl Comparison {
     pub(super) fn new(other: Other, samples: usize) -> Self {
-        Self { other, samples, instances: Differences::default(), entities: Differences::default() }
+        Self { other, samples, instances: Differences::default(), entities: Differences::default(), collections: Differences::default() }
+    }
+
+    /// `None` if neither side has a dictionary or queue.
+    pub(super) fn collections(&self) -> Option<Differences> {
+        let found = &self.collections;
+        (found.unchanged + found.added + found.removed + found.changed > 0).then(|| found.clone())
     }
 
     /// Adds one of the cut's `count` partitions.
@@ -180,9 +225,33 @@ impl Comparison {
                 let before = before.items(start.clone(), (other, others));
                 merge(before, after.items(start, (partition, count)), found, self.samples).await?;
             }
+            if other == partition {
+                merge_collections(&mut before, &mut after, other, &mut self.collections, self.samples).await?;
+            } else if other.0 >= count && partition.0 == 0 {
+                merge_collections(&mut Table::Absent, &mut after, other, &mut self.collections, self.samples).await?;
+            }
+        }
+        if partition.0 >= others {
+            merge_collections(&mut before, &mut Table::Absent, partition, &mut self.collections, self.samples).await?;
         }
         Ok(())
     }
+}
+
+/// Collections belong to a partition number, whatever the partition count.
+async fn merge_collections(
+    before: &mut Table<'_>,
+    after: &mut Table<'_>,
+    partition: PartitionId,
+    found: &mut Differences,
+    samples: usize,
+) -> Result<(), BackupError> {
+    let all = (PartitionId(0), 1);
+    for kind in [Kind::Dictionary, Kind::Queue] {
+        let start = Cursor::Collections(partition, kind, None);
+        merge(before.items(start.clone(), all), after.items(start, all), found, samples).await?;
+    }
+    Ok(())
 }
 
 async fn merge(
@@ -299,9 +368,10 @@ impl BackupService {
                 let mut table = source.stage(&scratch.disk, &scratch.path).await?;
                 comparison.add(&mut table, partition, point.archive.partitions).await?;
             }
+let collections = comparison.collections();
             let Comparison { instances, entities, .. } = comparison;
             let against_at = second.map(|it| show_time(it.cut.at));
-            Ok(BackupDiff { point: report::point(&point), against_hub, against_at, instances, entities })
+            Ok(BackupDiff { point: report::point(&point), against_hub, against_at, instances, entities, collections })
         };
         self.staging(&archive, work).await
     }

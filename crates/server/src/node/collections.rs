@@ -3,7 +3,7 @@
 //! Callers first check that the cluster version has collections.
 
 use engine::id::PartitionId;
-use engine::partition::collections::{ACTIVE_PROCESS, ReadResult, Selection, Transact, Verdict};
+use engine::partition::collections::{ACTIVE_PROCESS, COLLECTIONS_SINCE, ReadResult, Selection, Transact, Verdict};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::singletons::Singleton;
@@ -15,6 +15,9 @@ use crate::partition::messages::{Query, QueryResult, Unavailable};
 impl Hub {
     /// Reads one partition's collections.
     pub async fn read_collections(&self, partition: PartitionId, selection: Selection) -> Result<ReadResult, Unavailable> {
+        if self.gateway.agreed().edition() < COLLECTIONS_SINCE {
+            return Ok(ReadResult::default());
+        }
         match self.question(partition, Query::Collections(Box::new(selection.into()))).await? {
             QueryResult::Collections(result) => Ok(*result),
             _ => Err(mismatch()),

@@ -73,7 +73,8 @@ impl Diff {
             .as_ref()
             .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
         let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
-        for (kind, found) in [("instances", &diff.instances), ("entities", &diff.entities)] {
+        let collections = diff.collections.as_ref().map(|found| ("collections", found));
+ for (kind, found) in [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections) {
             let api::Differences { unchanged, added, removed, changed, samples } = found;
             let count = removed + changed + added;
             text += &format!(
