@@ -276,7 +276,7 @@ fn wire_trace(traceparent: &str, tracestate: Option<&str>) -> pb::TraceContext {
 }
 
 /// Generates a unique id from the standard library's random hash seeds.
-fn random_id() -> String {
+pub(crate) fn random_id() -> String {
     let half = || RandomState::new().hash_one(0_u8);
     format!("{:016x}{:016x}", half(), half())
 }

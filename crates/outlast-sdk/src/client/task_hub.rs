@@ -126,7 +126,7 @@ impl TaskHub {
     pub async fn hold(&self, name: &str, span: Duration) -> Result<Option<SingletonGuard>, Error> {
         let right = Right {
             hub: self.clone(),
-            path: format!("/api/v1/hubs/{}/singletons/{}", encoded(&self.name), encoded(name)),
+            path: self.api_path(&format!("singletons/{}", encoded(name))),
             holder: format!("rust-{}", random_id()),
             span: Duration::from_secs(span.as_secs().clamp(1, u32::MAX.into())),
         };
@@ -164,35 +164,61 @@ impl TaskHub {
         self.take_over().await
     }
 
+    /// The same hub and credential at another node.
+    pub(crate) fn at(&self, address: &str) -> Result<Self, Error> {
+        let other = Self::new(address)?;
+        if other.tls.is_some() != self.tls.is_some() {
+            return Err(Error::Address(format!("{address}: all nodes must use the same scheme")));
+        }
+        Ok(Self { authority: other.authority, ..self.clone() })
+    }
+
+    pub(crate) fn api_path(&self, rest: &str) -> String {
+        format!("/api/v1/hubs/{}/{rest}", encoded(&self.name))
+    }
+
+    pub(crate) fn request(&self, method: Method, path: &str) -> http::request::Builder {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, self.authority.as_str())
+            .header(header::CONTENT_TYPE, "application/json");
+        match &self.proof {
+            Some(proof) => request.header(header::AUTHORIZATION, proof),
+            None => request,
+        }
+    }
+
     async fn send(
         &self,
         (method, path): (Method, &str),
         body: String,
         within: Duration,
     ) -> Result<(StatusCode, Bytes), Error> {
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, self.authority.as_str())
-            .header(header::CONTENT_TYPE, "application/json");
-        let request = match &self.proof {
-            Some(proof) => request.header(header::AUTHORIZATION, proof),
-            None => request,
-        };
-        let request = request.body(Full::new(Bytes::from(body)));
+        let request = self.request(method, path).body(Full::new(Bytes::from(body)));
         let request = request.map_err(|error| Error::Invalid(error.to_string()))?;
         let answer = tokio::time::timeout(within, self.exchange(request)).await;
         answer.unwrap_or(Err(Error::TimedOut(within)))
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), Error> {
+        let mut connection = self.connect().await?;
+        let response = connection.send_request(request).await.map_err(broken)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(broken)?;
+        Ok((status, body.to_bytes()))
+    }
+
+    /// Opens a connection, which closes when the returned handle is dropped.
+    pub(crate) async fn connect(&self) -> Result<http1::SendRequest<Full<Bytes>>, Error> {
         let host = self.authority.host().trim_start_matches('[').trim_end_matches(']');
         let port = self.authority.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream = TcpStream::connect((host, port)).await.map_err(broken)?;
-        let Some(tls) = &self.tls else { return exchange(stream, request).await };
+        stream.set_nodelay(true).map_err(broken)?;
+        let Some(tls) = &self.tls else { return handshake(stream).await };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| Error::Address(host.to_owned()))?;
         let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await.map_err(broken)?;
-        exchange(stream, request).await
+        handshake(stream).await
     }
 }
 
@@ -203,28 +229,16 @@ fn tls(authorities: Option<RootCertStore>) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-fn broken(why: impl Display) -> Error {
+pub(crate) fn broken(why: impl Display) -> Error {
     Error::Unavailable(why.to_string())
 }
 
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Bytes), Error> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    let answer = async {
-        let answer = sender.send_request(request).await.map_err(broken)?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(broken)?;
-        Ok((status, body.to_bytes()))
-    };
-    let mut answer = std::pin::pin!(answer);
-    tokio::select! {
-        biased;
-        answer = &mut answer => answer,
-        // Data received before the connection closed can still be read.
-        _ended = connection => answer.await,
-    }
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> Result<http1::SendRequest<Full<Bytes>>, Error> {
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 /// Identifies a singleton and its prospective holder.
@@ -265,7 +279,7 @@ impl Right {
     }
 }
 
-fn refused(status: StatusCode, body: &[u8]) -> Error {
+pub(crate) fn refused(status: StatusCode, body: &[u8]) -> Error {
     let detail = serde_json::from_slice::<Problem>(body).map(|problem| problem.detail);
     let detail = detail.unwrap_or_else(|_| status.to_string());
     match status {
@@ -381,7 +395,7 @@ impl SingletonGuard {
 }
 
 /// Percent-encodes a name.
-fn encoded(name: &str) -> String {
+pub(crate) fn encoded(name: &str) -> String {
     let byte = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
         byte => format!("%{byte:02X}"),
