@@ -195,7 +195,13 @@ pub enum TransactionVerb {
     Dequeue,
 }
 
-wire_names!(TransactionVerb { Check: "check", Put: "put", Delete: "delete", Enqueue: "enqueue", Dequeue: "dequeue" });
+wire_names!(TransactionVerb {
+    Check: "check",
+    Put: "put",
+    Delete: "delete",
+    Enqueue: "enqueue",
+    Dequeue: "dequeue"
+});
 
 /// A committed transaction.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

@@ -77,7 +77,7 @@ pub fn operations() -> Vec<Operation> {
         access::operations(),
         backup::operations(),
         cluster::operations(),
-collections::operations(),
+        collections::operations(),
         entities::operations(),
         events::operations(),
         health::operations(),

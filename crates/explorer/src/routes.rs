@@ -92,7 +92,7 @@ fn parse(request: &Request<Option<Bytes>>) -> Result<Params> {
 async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
     let page = match name {
         // Reading the hub `default` would create it.
-        "instances" | "entities" | "schedules" | "workers" | "sites" | "backups"
+        "instances" | "entities" | "collections" | "schedules" | "workers" | "sites" | "backups"
             if ctx.session.hubs.is_empty() && ctx.session.serving =>
         {
             Page::live("Get started", pages::overview::no_hubs(ctx))
@@ -102,6 +102,8 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "instance" => pages::instance::page(ctx).await?,
         "entities" => pages::entities::list(ctx).await?,
         "entity" => pages::entities::show(ctx).await?,
+        "collections" => pages::collections::list(ctx).await?,
+        "collection" => pages::collections::show(ctx).await?,
         "schedules" => pages::schedules::page(ctx).await?,
         "workers" => pages::workers::page(ctx).await?,
         "map" => pages::map::page(ctx).await?,

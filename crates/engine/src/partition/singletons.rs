@@ -79,7 +79,8 @@ pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> 
     let is_over = |held: &Singleton| {
         Timestamp::from(held.until) <= at || mutants::active(mutants::SINGLETON_TAKEN_EARLY)
     };
-    let held = known.as_ref().filter(|held| !is_over(held) && !held.is_revoked(&command.name, state.meta.lineage));
+    let held =
+        known.as_ref().filter(|held| !is_over(held) && !held.is_revoked(&command.name, state.meta.lineage));
     let until = at.plus(Duration::from_secs(command.seconds.into()));
     let next = match held {
         Some(held) if held.holder != command.holder => return Ok(Reply::Unchanged),
@@ -106,5 +107,7 @@ pub fn singleton(rows: &WorkingSet, name: &str, now: Timestamp) -> Result<Option
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let held: Option<Singleton> = tx.get(&key(name))?;
-    Ok(held.filter(|held| Timestamp::from(held.until) > meta.last_at().max(now) && !held.is_revoked(name, meta.lineage)))
+    Ok(held.filter(|held| {
+        Timestamp::from(held.until) > meta.last_at().max(now) && !held.is_revoked(name, meta.lineage)
+    }))
 }

@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod backups;
 pub(crate) mod bulk;
+pub(crate) mod collections;
 pub(crate) mod download;
 pub(crate) mod entities;
 mod exposure;

@@ -37,6 +37,13 @@ const MENU: &[MenuItem] = &[
     },
     MenuItem {
         group: "",
+        label: "Collections",
+        pages: &["collections", "collection"],
+        key: 'q',
+        icon: "M2 2.5h12v11H2zM2 6h12M2 10h12M6 2.5v11",
+    },
+    MenuItem {
+        group: "",
         label: "Schedules",
         pages: &["schedules"],
         key: 'c',

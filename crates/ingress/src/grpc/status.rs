@@ -123,8 +123,8 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
         Refusal::ScheduleChanged => {
             coded(&codes::SCHEDULE_CHANGED, Code::Aborted, "it was modified concurrently")
         }
-Refusal::Conflict => coded(&codes::TRANSACTION_CONFLICT, Code::Aborted, "a version has changed"),
-Refusal::Fenced => coded(&codes::PROCESS_FENCED, Code::FailedPrecondition, "the fence is stale"),
+        Refusal::Conflict => coded(&codes::TRANSACTION_CONFLICT, Code::Aborted, "a version has changed"),
+        Refusal::Fenced => coded(&codes::PROCESS_FENCED, Code::FailedPrecondition, "the fence is stale"),
         Refusal::KeyReused => {
             let told = format!(
                 "this idempotency key was already used with a different name or input for {instance:?}"

@@ -131,7 +131,11 @@ impl<K, V: Serialize + DeserializeOwned> Dictionary<K, V> {
             let page: ItemPage = partition.get(&["dictionaries", &*self.name], &more).await?.json()?;
             for item in page.items {
                 let Ok(key) = item.key.parse::<K>() else {
-                    return Err(Error::Invalid(format!("key {:?} is not a {}", item.key, std::any::type_name::<K>())));
+                    return Err(Error::Invalid(format!(
+                        "key {:?} is not a {}",
+                        item.key,
+                        std::any::type_name::<K>()
+                    )));
                 };
                 entries.push((key, serde_json::from_str(item.value.get())?));
             }

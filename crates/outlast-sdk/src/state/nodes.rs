@@ -105,8 +105,13 @@ impl Nodes {
                     format!("{} {}", response.status, response.problem().detail)
                 }
                 // A conflict is recorded under the key, so it covers earlier attempts. Other refusals may not.
-                Ok(Ok(response)) if may_be_applied && !response.status.is_success() && !response.has_code(CONFLICT) => {
-                    return Err(format!("the retry of an unconfirmed write was refused: {}", response.problem().detail));
+                Ok(Ok(response))
+                    if may_be_applied && !response.status.is_success() && !response.has_code(CONFLICT) =>
+                {
+                    return Err(format!(
+                        "the retry of an unconfirmed write was refused: {}",
+                        response.problem().detail
+                    ));
                 }
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(Error::Unavailable(cause))) => cause,

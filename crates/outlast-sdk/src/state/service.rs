@@ -65,7 +65,11 @@ pub trait StatefulService: Sync {
 
     /// Called before [`Self::run`] if the partition was restored or recovered, and so may have lost acknowledged
     /// writes. It is repeated, possibly in another process, until it has succeeded.
-    fn on_data_loss(&self, _number: u32, _partition: &Partition) -> impl Future<Output = Result<(), Error>> + Send {
+    fn on_data_loss(
+        &self,
+        _number: u32,
+        _partition: &Partition,
+    ) -> impl Future<Output = Result<(), Error>> + Send {
         std::future::ready(Ok(()))
     }
 }
@@ -142,13 +146,19 @@ impl Candidate<'_> {
                 }
                 Ok(None) => {}
                 Err(denied @ Error::Other { .. }) => return Err(denied),
-                Err(error) => tracing::warn!(partition = self.number, %error, "cannot request the active role"),
+                Err(error) => {
+                    tracing::warn!(partition = self.number, %error, "cannot request the active role")
+                }
             }
             sleep(STANDBY_POLL).await;
         }
     }
 
-    async fn work(self, service: &impl StatefulService, Grant { fence, lineage }: Grant) -> Result<(), Error> {
+    async fn work(
+        self,
+        service: &impl StatefulService,
+        Grant { fence, lineage }: Grant,
+    ) -> Result<(), Error> {
         let partition = self.store.fenced_partition(self.number, Some(fence));
         let handled = partition.transact(|tx| async move { PROGRESS.get(&tx, "lineage").await }).await?;
         if handled.unwrap_or(FIRST_LINEAGE) != lineage {

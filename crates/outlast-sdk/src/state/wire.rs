@@ -33,7 +33,8 @@ impl Operation {
 
     /// The size that counts towards the server's limit.
     pub(super) fn bytes(&self) -> usize {
-        let names: usize = [&self.dictionary, &self.key, &self.queue].into_iter().flatten().map(String::len).sum();
+        let names: usize =
+            [&self.dictionary, &self.key, &self.queue].into_iter().flatten().map(String::len).sum();
         names + self.value.as_ref().map_or(0, |value| value.get().len())
     }
 }

@@ -15,6 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::commands::access::{approval, audit, credential};
+use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
     backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
     lease, man, node, partition, recovery, schedule, serve, status, upgrade,
@@ -134,6 +135,12 @@ pub(crate) enum Command {
     /// Inspect, signal and delete entities
     #[command(subcommand)]
     Entity(entity::Entity),
+    /// Read and write reliable dictionaries
+    #[command(subcommand)]
+    Dictionary(dictionary::Dictionary),
+    /// Add, inspect and remove the items of reliable queues
+    #[command(subcommand)]
+    Queue(queue::Queue),
     /// Inspect lifecycle events, webhook subscriptions and dead letters
     #[command(subcommand)]
     Events(events::Events),

@@ -8,6 +8,7 @@ pub(crate) mod backup;
 mod batch;
 pub(crate) mod cluster;
 mod cluster_recover;
+pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod consent;
@@ -55,6 +56,8 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Hub(hub) => ask(hub.run(global)),
         Command::Instance(instance) => ask(instance.run(global)),
         Command::Entity(entity) => ask(entity.run(global)),
+        Command::Dictionary(dictionary) => ask(dictionary.run(global)),
+        Command::Queue(queue) => ask(queue.run(global)),
         Command::Events(events) => ask(events.run(global)),
         Command::Backup(backup) => ask(backup.run(global)),
         Command::Recovery(recovery) => ask(recovery.run(global)),

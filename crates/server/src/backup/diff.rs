@@ -109,7 +109,8 @@ impl Table<'_> {
         tokio::task::yield_now().await;
         Ok(match cursor {
             Cursor::Collections(partition, kind, after) => {
-                let scan = ItemScan { kind: kind.into(), after, limit: PAGE_COLLECTIONS, ..ItemScan::default() };
+                let scan =
+                    ItemScan { kind: kind.into(), after, limit: PAGE_COLLECTIONS, ..ItemScan::default() };
                 let selection = Selection::Collections(scan);
                 let page = match self {
                     Self::Absent => return Ok((Vec::new(), None)),
@@ -128,7 +129,7 @@ impl Table<'_> {
             Cursor::Instances(after) => {
                 let all = InstancesFilter::default();
                 let page = match self {
-Self::Absent => return Ok((Vec::new(), None)),
+                    Self::Absent => return Ok((Vec::new(), None)),
                     Self::Live(hub, id) => {
                         hub.bulk().run(hub.instances(*id, all, after, PAGE_ROWS)).await??
                     }
@@ -144,7 +145,7 @@ Self::Absent => return Ok((Vec::new(), None)),
             Cursor::Entities(after) => {
                 let all = EntitiesFilter { kind: EntitiesKind::All, ..EntitiesFilter::default() };
                 let page = match self {
-Self::Absent => return Ok((Vec::new(), None)),
+                    Self::Absent => return Ok((Vec::new(), None)),
                     Self::Live(hub, id) => hub.bulk().run(hub.entities(*id, all, after, PAGE_ROWS)).await??,
                     Self::Staged(table) => {
                         table.view(|rows| view::entities(rows, &all, after.as_ref(), PAGE_ROWS))?
@@ -188,7 +189,13 @@ pub(super) struct Comparison {
 
 impl Comparison {
     pub(super) fn new(other: Other, samples: usize) -> Self {
-        Self { other, samples, instances: Differences::default(), entities: Differences::default(), collections: Differences::default() }
+        Self {
+            other,
+            samples,
+            instances: Differences::default(),
+            entities: Differences::default(),
+            collections: Differences::default(),
+        }
     }
 
     /// `None` if neither side has a dictionary or queue.
@@ -226,13 +233,22 @@ impl Comparison {
                 merge(before, after.items(start, (partition, count)), found, self.samples).await?;
             }
             if other == partition {
-                merge_collections(&mut before, &mut after, other, &mut self.collections, self.samples).await?;
+                merge_collections(&mut before, &mut after, other, &mut self.collections, self.samples)
+                    .await?;
             } else if other.0 >= count && partition.0 == 0 {
-                merge_collections(&mut Table::Absent, &mut after, other, &mut self.collections, self.samples).await?;
+                merge_collections(&mut Table::Absent, &mut after, other, &mut self.collections, self.samples)
+                    .await?;
             }
         }
         if partition.0 >= others {
-            merge_collections(&mut before, &mut Table::Absent, partition, &mut self.collections, self.samples).await?;
+            merge_collections(
+                &mut before,
+                &mut Table::Absent,
+                partition,
+                &mut self.collections,
+                self.samples,
+            )
+            .await?;
         }
         Ok(())
     }
@@ -368,10 +384,17 @@ impl BackupService {
                 let mut table = source.stage(&scratch.disk, &scratch.path).await?;
                 comparison.add(&mut table, partition, point.archive.partitions).await?;
             }
-let collections = comparison.collections();
+            let collections = comparison.collections();
             let Comparison { instances, entities, .. } = comparison;
             let against_at = second.map(|it| show_time(it.cut.at));
-            Ok(BackupDiff { point: report::point(&point), against_hub, against_at, instances, entities, collections })
+            Ok(BackupDiff {
+                point: report::point(&point),
+                against_hub,
+                against_at,
+                instances,
+                entities,
+                collections,
+            })
         };
         self.staging(&archive, work).await
     }

@@ -49,7 +49,7 @@ impl BackupService {
             }
             match comparison {
                 Ok(found) => {
-preview.collections = found.collections();
+                    preview.collections = found.collections();
                     (preview.instances, preview.entities) = (Some(found.instances), Some(found.entities))
                 }
                 Err(why) => {

@@ -3,7 +3,9 @@
 //! Callers first check that the cluster version has collections.
 
 use engine::id::PartitionId;
-use engine::partition::collections::{ACTIVE_PROCESS, COLLECTIONS_SINCE, ReadResult, Selection, Transact, Verdict};
+use engine::partition::collections::{
+    ACTIVE_PROCESS, COLLECTIONS_SINCE, ReadResult, Selection, Transact, Verdict,
+};
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::singletons::Singleton;
@@ -14,7 +16,11 @@ use crate::partition::messages::{Query, QueryResult, Unavailable};
 
 impl Hub {
     /// Reads one partition's collections.
-    pub async fn read_collections(&self, partition: PartitionId, selection: Selection) -> Result<ReadResult, Unavailable> {
+    pub async fn read_collections(
+        &self,
+        partition: PartitionId,
+        selection: Selection,
+    ) -> Result<ReadResult, Unavailable> {
         if self.gateway.agreed().edition() < COLLECTIONS_SINCE {
             return Ok(ReadResult::default());
         }
@@ -25,7 +31,11 @@ impl Hub {
     }
 
     /// Commits a transaction, and counts its outcome.
-    pub async fn transact(&self, partition: PartitionId, transaction: Transact) -> Result<Reply, Unavailable> {
+    pub async fn transact(
+        &self,
+        partition: PartitionId,
+        transaction: Transact,
+    ) -> Result<Reply, Unavailable> {
         let operations = transaction.operations.len() as u64;
         let reply = self.ask_partition(partition, Command::Transact(transaction)).await?;
         let metrics = self.metrics();
@@ -41,7 +51,11 @@ impl Hub {
     }
 
     /// Checks a transaction's fence and versions with a linearizable read, which needs no log entry.
-    pub async fn validate_transaction(&self, partition: PartitionId, mut transaction: Transact) -> Result<Reply, Unavailable> {
+    pub async fn validate_transaction(
+        &self,
+        partition: PartitionId,
+        mut transaction: Transact,
+    ) -> Result<Reply, Unavailable> {
         transaction.operations.iter_mut().for_each(|operation| operation.value.clear());
         Ok(match self.read_collections(partition, Selection::DryRun(transaction)).await?.verdict() {
             Verdict::Valid => Reply::Unchanged,

@@ -123,9 +123,9 @@ impl Partition {
             ),
             Query::Members => self.members(),
             Query::Collections(read) => {
-let now = self.time.at(self.node_time);
-QueryResult::Collections(Box::new(self.see(|rows| collections::read(rows, read, now))?))
-}
+                let now = self.time.at(self.node_time);
+                QueryResult::Collections(Box::new(self.see(|rows| collections::read(rows, read, now))?))
+            }
             Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
             Query::Fitness(asked) => QueryResult::Fitness(self.fitness(asked)?),
             Query::Meta => QueryResult::Meta(self.told_meta()?),

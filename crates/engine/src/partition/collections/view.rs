@@ -110,11 +110,14 @@ pub fn read(rows: &WorkingSet, request: &Read, now: Timestamp) -> Result<ReadRes
         Some(Selection::Items(scan)) => {
             let mut first = None;
             if scan.kind() == Kind::Queue {
-                let queue: Collection = tx.get(&collection_key(Kind::Queue, &scan.collection))?.unwrap_or_default();
+                let queue: Collection =
+                    tx.get(&collection_key(Kind::Queue, &scan.collection))?.unwrap_or_default();
                 first = Some(position_key(&scan.collection, queue.head.saturating_add(scan.skip)));
             }
             let found = page(&tx, &items(scan.kind(), &scan.collection), first, scan)?;
-            result.items.extend(found.rows.into_iter().map(|(key, row)| Item { key, ..decode::<Item>(&row) }));
+            result
+                .items
+                .extend(found.rows.into_iter().map(|(key, row)| Item { key, ..decode::<Item>(&row) }));
             result.next = found.next;
         }
         Some(Selection::Collections(scan)) => {
@@ -125,7 +128,11 @@ pub fn read(rows: &WorkingSet, request: &Read, now: Timestamp) -> Result<ReadRes
         Some(Selection::DryRun(command)) => {
             let reply = apply::transact(&mut State::begin(rows, LogId::default(), now)?, command)?;
             if let Reply::Refused(refusal) = reply {
-                result.set_verdict(if refusal == Refusal::Fenced { Verdict::Fenced } else { Verdict::Conflict });
+                result.set_verdict(if refusal == Refusal::Fenced {
+                    Verdict::Fenced
+                } else {
+                    Verdict::Conflict
+                });
             }
         }
     }

@@ -209,5 +209,16 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
 /// Whether a row of this key may name large payloads: not those themselves, the partition's own
 /// row, or the feed's, where the end of a name and the tag behind it could pass for one.
 pub(crate) fn holds_references(key: &Key) -> bool {
-    !matches!(key.room(), META | PAYLOAD | PAYLOAD_PART | PAYLOAD_IDLE | EVENT | LETTER | MAINTENANCE | PURGE | COLLECTION | ITEM)
+    !matches!(
+        key.room(),
+        META | PAYLOAD
+            | PAYLOAD_PART
+            | PAYLOAD_IDLE
+            | EVENT
+            | LETTER
+            | MAINTENANCE
+            | PURGE
+            | COLLECTION
+            | ITEM
+    )
 }

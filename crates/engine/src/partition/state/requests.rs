@@ -162,8 +162,8 @@ impl RequestRow {
                     Refusal::TooManySchedules => 21,
                     Refusal::ScheduleChanged => 22,
                     Refusal::KeyReused => 23,
-Refusal::Conflict => 160,
-Refusal::Fenced => 161,
+                    Refusal::Conflict => 160,
+                    Refusal::Fenced => 161,
                     Refusal::PayloadMissing => 29,
                 }
             }
@@ -193,8 +193,8 @@ Refusal::Fenced => 161,
             22 => Reply::Refused(Refusal::ScheduleChanged),
             23 => Reply::Refused(Refusal::KeyReused),
             29 => Reply::Refused(Refusal::PayloadMissing),
-160 => Reply::Refused(Refusal::Conflict),
-161 => Reply::Refused(Refusal::Fenced),
+            160 => Reply::Refused(Refusal::Conflict),
+            161 => Reply::Refused(Refusal::Fenced),
             _ => Reply::Unchanged,
         }
     }

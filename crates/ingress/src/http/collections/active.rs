@@ -84,7 +84,9 @@ async fn hold(
     }
     let detail = match active {
         Some(it) if it.holder == holder => return Ok(JsonBody(to_api(partition, it))),
-        Some(it) => format!("{:?} is active in partition {partition} until {}", it.holder, time(it.until.into())),
+        Some(it) => {
+            format!("{:?} is active in partition {partition} until {}", it.holder, time(it.until.into()))
+        }
         None => format!("the lease on partition {partition} ended while it was requested"),
     };
     Err(Problem::new(&codes::ACTIVE_ROLE_HELD, detail))

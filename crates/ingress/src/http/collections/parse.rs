@@ -36,7 +36,9 @@ impl<S: Send + Sync> FromRequestParts<S> for CollectionPath {
 
 fn collection_name(name: &str) -> Result<String, Problem> {
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
-        let detail = format!("a dictionary or queue name must be 1 to {NAME_BYTES_MAX} bytes without control characters");
+        let detail = format!(
+            "a dictionary or queue name must be 1 to {NAME_BYTES_MAX} bytes without control characters"
+        );
         return Err(Problem::new(&codes::NAME_INVALID, detail));
     }
     parse_name("a dictionary or queue name", name)
@@ -58,7 +60,10 @@ pub(super) fn partition(hub: &Hub, choice: &PartitionChoice) -> Result<Option<Pa
 pub(super) fn partition_number(hub: &Hub, number: u64) -> Result<PartitionId, Problem> {
     u32::try_from(number).ok().filter(|it| *it < hub.partitions()).map(PartitionId).ok_or_else(|| {
         let (name, last) = (hub.name(), hub.partitions().saturating_sub(1));
-        Problem::new(&codes::PARTITION_NOT_FOUND, format!("task hub {name:?} has partitions 0 to {last}, not {number}"))
+        Problem::new(
+            &codes::PARTITION_NOT_FOUND,
+            format!("task hub {name:?} has partitions 0 to {last}, not {number}"),
+        )
     })
 }
 
@@ -74,7 +79,10 @@ fn check_size(subject: &str, size: usize, unit: &str, limit: usize) -> Result<()
     if size <= limit {
         return Ok(());
     }
-    Err(Problem::new(&codes::TRANSACTION_TOO_LARGE, format!("{subject} has {size} {unit}; the limit is {limit}")))
+    Err(Problem::new(
+        &codes::TRANSACTION_TOO_LARGE,
+        format!("{subject} has {size} {unit}; the limit is {limit}"),
+    ))
 }
 
 /// Rejects fields that the verb would ignore, so that a `version` on a `put` is never mistaken for a check.
@@ -83,7 +91,9 @@ fn operation((index, given): (usize, TransactionOperation)) -> Result<Operation,
     let TransactionOperation { op, dictionary, key, queue, value, version } = given;
     let invalid = |why: &str| Problem::new(&codes::BODY_INVALID, format!("operation {index} ({op}) {why}"));
     let (kind, name, key) = match (op, dictionary, key, queue) {
-        (Check | Put | Delete, Some(name), Some(key), None) => (Kind::Dictionary, name, parse_name("a key", &key)?),
+        (Check | Put | Delete, Some(name), Some(key), None) => {
+            (Kind::Dictionary, name, parse_name("a key", &key)?)
+        }
         (Check | Enqueue | Dequeue, None, None, Some(name)) => (Kind::Queue, name, String::new()),
         (Check, ..) => return Err(invalid("needs either `dictionary` and `key`, or `queue`")),
         (Put | Delete, ..) => return Err(invalid("needs `dictionary` and `key`, and no `queue`")),
@@ -92,7 +102,9 @@ fn operation((index, given): (usize, TransactionOperation)) -> Result<Operation,
     let verb = match (op, &value, &version) {
         (Put | Enqueue, None, _) => return Err(invalid("needs a JSON value")),
         (Check | Delete | Dequeue, Some(_), _) => return Err(invalid("takes no `value`")),
-        (Put | Enqueue | Delete, _, Some(_)) => return Err(invalid("takes no `version`; add a `check` before it")),
+        (Put | Enqueue | Delete, _, Some(_)) => {
+            return Err(invalid("takes no `version`; add a `check` before it"));
+        }
         (Dequeue, _, None) => return Err(invalid("needs the `version` of the queue's head")),
         (Check, ..) => Verb::Check,
         (Put | Enqueue, ..) => Verb::Put,
@@ -102,7 +114,14 @@ fn operation((index, given): (usize, TransactionOperation)) -> Result<Operation,
     let version = version.map(|text| Version::parse(&text).ok_or_else(malformed)).transpose()?;
     let value = value.map(|it| it.get().to_owned()).unwrap_or_default();
     check_size("a value", value.len(), "bytes", VALUE_BYTES_MAX)?;
-    Ok(Operation { verb: verb.into(), kind: kind.into(), collection: collection_name(&name)?, key, value, version })
+    Ok(Operation {
+        verb: verb.into(),
+        kind: kind.into(),
+        collection: collection_name(&name)?,
+        key,
+        value,
+        version,
+    })
 }
 
 #[cfg(test)]

@@ -186,14 +186,16 @@ async fn read_page(
     scan: ItemScan,
     query: PageQuery,
 ) -> Result<Page, Problem> {
-    let (limit, list) = (page_size(query.limit)?, format!("collections of {}: {only:?} {scan:?}", hub.name()));
+    let (limit, list) =
+        (page_size(query.limit)?, format!("collections of {}: {only:?} {scan:?}", hub.name()));
     let start = query.cursor.map(|text| cursor::read(&list, &text)).transpose()?;
     let start: Place<String> = cursor::list_place(start, |key| key.parse::<String>())?;
     let mut partitions = only.map_or_else(|| hub.partitions_shown(), |partition| vec![partition]);
     partitions.retain(|partition| *partition >= start.partition);
     let (mut page, mut bytes) = (Page::default(), 0);
     for partition in partitions {
-        let resume = |after: Option<String>| cursor::write(&list, &cursor::list_text(Place { partition, after }));
+        let resume =
+            |after: Option<String>| cursor::write(&list, &cursor::list_text(Place { partition, after }));
         let left = limit.saturating_sub(page.collections.len() + page.items.len());
         if left == 0 || bytes >= PAGE_BYTES {
             return Ok(Page { next: Some(resume(None)), ..page });

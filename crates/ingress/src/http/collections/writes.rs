@@ -103,7 +103,8 @@ async fn enqueue(
 fn single(op: TransactionVerb, path: &CollectionPath, value: Option<Box<RawValue>>) -> Transaction {
     let name = Some(path.name.clone());
     let (dictionary, queue) = if path.key.is_some() { (name, None) } else { (None, name) };
-    let operation = TransactionOperation { op, dictionary, key: path.key.clone(), queue, value, version: None };
+    let operation =
+        TransactionOperation { op, dictionary, key: path.key.clone(), queue, value, version: None };
     Transaction { operations: vec![operation], fence: None, dry_run: false }
 }
 
@@ -123,7 +124,11 @@ async fn commit(
         hub.transact(partition, command).await?
     };
     let Reply::Refused(refusal) = reply else {
-        return Ok(JsonBody(TransactionResult { schema: SCHEMA, partition: partition.0, changed: reply == Reply::Done }));
+        return Ok(JsonBody(TransactionResult {
+            schema: SCHEMA,
+            partition: partition.0,
+            changed: reply == Reply::Done,
+        }));
     };
     Err(match refusal {
         Refusal::Conflict => Problem::new(
@@ -132,11 +137,15 @@ async fn commit(
         ),
         Refusal::Fenced => Problem::new(
             &codes::PROCESS_FENCED,
-            format!("fence {} does not belong to the active process of partition {partition}", fence.unwrap_or(0)),
+            format!(
+                "fence {} does not belong to the active process of partition {partition}",
+                fence.unwrap_or(0)
+            ),
         ),
-        Refusal::KeyReused => {
-            Problem::new(&codes::IDEMPOTENCY_KEY_REUSED, "this idempotency key was used for another transaction")
-        }
+        Refusal::KeyReused => Problem::new(
+            &codes::IDEMPOTENCY_KEY_REUSED,
+            "this idempotency key was used for another transaction",
+        ),
         other => Problem::new(&codes::INTERNAL, format!("the transaction was refused: {other:?}")),
     })
 }

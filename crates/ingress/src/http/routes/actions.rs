@@ -260,8 +260,8 @@ pub(in crate::http) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
         Refusal::ScheduleChanged => {
             Problem::new(&codes::SCHEDULE_CHANGED, format!("schedule {id:?} was changed since it was read"))
         }
-Refusal::Conflict => Problem::new(&codes::TRANSACTION_CONFLICT, "a version has changed"),
-Refusal::Fenced => Problem::new(&codes::PROCESS_FENCED, "the fence is stale"),
+        Refusal::Conflict => Problem::new(&codes::TRANSACTION_CONFLICT, "a version has changed"),
+        Refusal::Fenced => Problem::new(&codes::PROCESS_FENCED, "the fence is stale"),
         Refusal::KeyReused => Problem::new(
             &codes::IDEMPOTENCY_KEY_REUSED,
             format!("this key was used for another name, input or schedule at {id:?}"),

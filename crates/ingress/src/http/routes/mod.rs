@@ -32,7 +32,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         cluster::resolve::routes(),
         cluster::replicas::routes(),
         cluster::routes::routes(),
-super::collections::routes(),
+        super::collections::routes(),
         entities::routes::routes(),
         feed::routes::routes(),
         leases::routes::routes(),

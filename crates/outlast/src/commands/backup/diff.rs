@@ -74,7 +74,9 @@ impl Diff {
             .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
         let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
         let collections = diff.collections.as_ref().map(|found| ("collections", found));
- for (kind, found) in [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections) {
+        for (kind, found) in
+            [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections)
+        {
             let api::Differences { unchanged, added, removed, changed, samples } = found;
             let count = removed + changed + added;
             text += &format!(

@@ -61,7 +61,11 @@ fn hub(planned: &api::PlannedRestore) -> String {
 
 fn preview(preview: &api::RestorePreview) -> String {
     let mut text = "\n".to_owned();
-    for (kind, found) in [("instances", &preview.instances), ("entities", &preview.entities), ("collections", &preview.collections)] {
+    for (kind, found) in [
+        ("instances", &preview.instances),
+        ("entities", &preview.entities),
+        ("collections", &preview.collections),
+    ] {
         let Some(api::Differences { unchanged, added, removed, changed, samples }) = found else { continue };
         text += &format!(
             "{kind}: {removed} reappear, {changed} go back, {added} disappear, {unchanged} unchanged\n"

@@ -153,8 +153,8 @@ fn why(refusal: Refusal) -> &'static str {
         Refusal::KeyReused => "its idempotency key was used for another request",
         Refusal::StaleWorkItem
         | Refusal::ScheduleChanged
-| Refusal::Conflict
-| Refusal::Fenced
+        | Refusal::Conflict
+        | Refusal::Fenced
         | Refusal::EpochOver
         | Refusal::NotEnded
         | Refusal::NotFailed

@@ -179,7 +179,7 @@ impl Register {
             hubs.activity_wait_seconds.clone(),
         );
         self.entities(hubs);
-self.collections(hubs);
+        self.collections(hubs);
         self.seconds(
             "timer_lateness",
             "hub",

@@ -14,6 +14,7 @@ use engine::catalog::{
 use engine::event::FailureDetails;
 use engine::id::{Epoch, HubId, LeaseEpoch, Lineage, LogId, NodeId, PartitionId};
 use engine::partition::StatusName;
+use engine::partition::collections::{ItemScan, ReadResult, Selection};
 use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::feed::command::{LeaseEvent, LeasePlace};
@@ -23,7 +24,6 @@ use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
 use engine::partition::search::{Matches, Search};
-use engine::partition::collections::{ItemScan, ReadResult, Selection};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{
     Child, Counts, EntitiesFilter, EntitiesKind, EntitiesPage, EntityView, Finished, HistoryPage,
@@ -242,7 +242,7 @@ fn questions() -> Vec<Query> {
         Query::LeaseChanges { hub: HubId(3) },
         Query::Members,
         Query::Fitness(fitness()),
-Query::Collections(Box::new(Selection::Items(ItemScan { limit: 3, ..Default::default() }).into())),
+        Query::Collections(Box::new(Selection::Items(ItemScan { limit: 3, ..Default::default() }).into())),
         Query::Singleton { name: "cron".to_owned() },
         Query::Credentials,
         Query::Approvals,
@@ -382,7 +382,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),
         QueryResult::Fitness(fitness()),
-QueryResult::Collections(Box::new(ReadResult { next: Some("k".to_owned()), ..Default::default() })),
+        QueryResult::Collections(Box::new(ReadResult { next: Some("k".to_owned()), ..Default::default() })),
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
         QueryResult::Credentials(vec![credential()]),
@@ -466,6 +466,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Deeds { .. } => 22,
         Query::Fitness(_) => 23,
 Query::Collections(_) => 38,
+        Query::Collections(_) => 37,
         Query::Singleton { .. } => 24,
         Query::Approvals => 25,
         Query::Reports => 26,
@@ -511,6 +512,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Deeds(_) => 21,
         QueryResult::Fitness(_) => 22,
 QueryResult::Collections(_) => 36,
+        QueryResult::Collections(_) => 35,
         QueryResult::Singleton(_) => 23,
         QueryResult::Approvals(_) => 24,
         QueryResult::Reports(_) => 25,

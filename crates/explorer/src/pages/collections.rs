@@ -1,0 +1,148 @@
+//! The dictionaries, queues and active processes of a task hub.
+
+use maud::{Markup, html};
+
+use crate::client::Result;
+use crate::context::Context;
+use crate::shell::CommandLine;
+use crate::view::format::{bytes, clip, number, relative};
+use crate::view::{self, Page};
+
+const TITLE: &str = "Dictionaries and queues";
+const VALUE_CHARACTERS_MAX: usize = 200;
+
+pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
+    let show = ctx.params.get("show");
+    let content = if show == "active" { active_processes(ctx).await? } else { collections(ctx).await? };
+    let body = html! {
+        section.card {
+            nav.tabs aria-label="Kind" {
+                @for (it, text) in [("", "Dictionaries"), ("queues", "Queues"), ("active", "Active processes")] {
+                    (view::tab(&ctx.url_with("collections", &[("show", it), ("cursor", "")]), show == it, &text))
+                }
+            }
+            (content)
+        }
+        @if show != "active" { (list_command(ctx)) }
+    };
+    Ok(Page::live(TITLE, body))
+}
+
+fn shows_queues(ctx: &Context<'_>) -> bool {
+    ctx.params.get("show") == "queues"
+}
+
+fn list_command(ctx: &Context<'_>) -> CommandLine {
+    CommandLine::new(if shows_queues(ctx) { "queue list" } else { "dictionary list" }).option("hub", &ctx.hub)
+}
+
+async fn collections(ctx: &Context<'_>) -> Result<Markup> {
+    let query = api::PageQuery { limit: None, cursor: ctx.params.optional("cursor") };
+    let (request, none, advice) = if shows_queues(ctx) {
+        (api::list_queues(&ctx.hub, &query), "No queues", "A queue is listed while it has items.")
+    } else {
+        (
+            api::list_dictionaries(&ctx.hub, &query),
+            "No dictionaries",
+            "A dictionary is listed while it has entries.",
+        )
+    };
+    let list = ctx.read(request).await?;
+    let link = |it: &api::Collection| {
+        let partition = it.partition.to_string();
+        ctx.url_with(
+            "collection",
+            &[("name", it.name.as_str()), ("partition", partition.as_str()), ("cursor", "")],
+        )
+    };
+    let rows = html! {
+        @for it in &list.collections {
+            tr {
+                td { a href=(link(it)) { (it.name) } }
+                td { (it.partition) }
+                td { (number(it.count)) }
+                td { (bytes(it.bytes)) }
+                td { (relative(&it.modified_at, ctx.now)) }
+            }
+        }
+    };
+    Ok(html! {
+        (view::staleness(list.as_of.as_ref()))
+        @if list.collections.is_empty() { (view::empty(none, advice)) }
+        @else { (view::table(&["Name", "Partition", "Count", "Size", "Modified"], &rows)) }
+        (view::pager(ctx, "collections", list.next.as_deref()))
+    })
+}
+
+async fn active_processes(ctx: &Context<'_>) -> Result<Markup> {
+    let list = ctx.api.call(api::list_active_processes(&ctx.hub)).await?;
+    if list.processes.is_empty() && list.unavailable.is_empty() {
+        return Ok(view::empty(
+            "No active processes",
+            "A stateful service has one active process in each partition.",
+        ));
+    }
+    let rows = html! {
+        @for partition in 0..list.partitions {
+            tr {
+                td { (partition) }
+                @if let Some(it) = list.processes.iter().find(|it| it.partition == partition) {
+                    td { (it.holder) }
+                    td { (it.fence) }
+                    td { (relative(&it.since, ctx.now)) }
+                } @else if list.unavailable.contains(&partition) {
+                    td colspan="3" { (view::unknown()) }
+                } @else {
+                    td.muted colspan="3" { "None" }
+                }
+            }
+        }
+    };
+    Ok(view::table(&["Partition", "Process", "Fencing token", "Active since"], &rows))
+}
+
+pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
+    let (name, prefix) = (ctx.params.required("name")?, ctx.params.get("prefix"));
+    let (partition, is_queue) = (ctx.params.number::<u32>("partition")?, shows_queues(ctx));
+    let query = api::CollectionItemQuery {
+        partition: Some(partition),
+        prefix: ctx.params.optional("prefix"),
+        cursor: ctx.params.optional("cursor"),
+        ..Default::default()
+    };
+    let (request, columns) = if is_queue {
+        (api::list_queue_items(&ctx.hub, name, &query), vec!["Value", "Version", "Enqueued"])
+    } else {
+        (api::list_dictionary_entries(&ctx.hub, name, &query), vec!["Key", "Value", "Version", "Modified"])
+    };
+    let list = ctx.read(request).await?;
+    let rows = html! {
+        @for it in &list.items {
+            tr {
+                @if let Some(key) = &it.key { td { (key) } }
+                td { code { (clip(it.value.get(), VALUE_CHARACTERS_MAX)) } }
+                td { (it.version) }
+                td { (relative(&it.modified_at, ctx.now)) }
+            }
+        }
+    };
+    let body = html! {
+        @if !is_queue {
+            form.card action="./collection" {
+                (view::hidden(&ctx.params.with(&[("prefix", ""), ("cursor", "")])))
+                div.fields {
+                    label { "Key prefix" input name="prefix" value=(prefix); }
+                    button.button.accent { "Search" }
+                }
+            }
+        }
+        (view::staleness(list.as_of.as_ref()))
+        section.card {
+            @if list.items.is_empty() { (view::empty("Nothing found", "Each partition has its own entries and items.")) }
+            @else { (view::table(&columns, &rows)) }
+            (view::pager(ctx, "collection", list.next.as_deref()))
+        }
+        (list_command(ctx).argument(name).option("partition", &partition.to_string()).option("prefix", prefix))
+    };
+    Ok(Page::live(&format!("{name} in partition {partition}"), body))
+}
