@@ -12,7 +12,6 @@ pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 use std::collections::BTreeMap;
 
 use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext, WorkflowVersion};
-use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext};
 use crate::partition::collections::Transact;
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
