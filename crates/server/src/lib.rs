@@ -18,6 +18,7 @@ pub mod lists;
 pub mod node;
 pub mod observe;
 pub mod offline;
+pub mod otlp;
 pub mod partition;
 pub mod peers;
 pub mod recovery;

@@ -57,6 +57,8 @@ pub struct Turn {
     pub past: Vec<Bytes>,
     /// Encoded events for `newEvents`, `OrchestratorStarted` first.
     pub new_events: Vec<Bytes>,
+    /// The W3C `traceparent` that the instance was started with.
+    pub trace_parent: Option<String>,
     /// What the worker returned with its last turn.
     pub trace: Option<OrchestrationTraceContext>,
     /// Bytes of the past. Where they are more than was asked for, no worker is sent them in one
@@ -312,6 +314,7 @@ pub fn turn_within(
         version: row.version.clone(),
         past,
         new_events,
+        trace_parent: row.trace.as_ref().map(|trace| trace.trace_parent.clone()),
         trace: row.span.as_deref().cloned(),
         past_bytes,
         bytes,

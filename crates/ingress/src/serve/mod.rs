@@ -114,6 +114,7 @@ impl Server {
             let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
             listeners.spawn_on(serving, &calls.handle());
         }
+        listeners.spawn(server::otlp::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
         let stopped = reached(phase.subscribe(), Phase::Stopped);

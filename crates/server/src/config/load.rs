@@ -11,6 +11,7 @@ use super::hubs::Retention;
 use super::problem::{Problem, Problems};
 use super::settings::{Profile, SETTINGS, Setting};
 use super::subscriptions;
+use super::traces::OtelVariables;
 use super::typed::Config;
 use super::value::Value;
 use crate::observe::codes;
@@ -74,12 +75,13 @@ pub struct Loader {
     /// What each key is set to, one list per rank: file, environment, flag.
     ranks: [Vec<(String, Text, Origin)>; 3],
     problems: Vec<Problem>,
+    otel: OtelVariables,
 }
 
 impl Loader {
     /// Begins with the defaults of a profile.
     pub fn new(profile: Profile) -> Self {
-        Self { profile, ranks: Default::default(), problems: Vec::new() }
+        Self { profile, ranks: Default::default(), problems: Vec::new(), otel: OtelVariables::default() }
     }
 
     /// Adds a file's text. `name` identifies the file in errors.
@@ -95,10 +97,11 @@ impl Loader {
         self
     }
 
-    /// Adds the environment; variables that do not begin with `OUTLAST_` are ignored.
+    /// Adds the environment; variables that do not begin with `OUTLAST_` or `OTEL_` are ignored.
     #[must_use]
     pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         for (name, text) in variables {
+            self.otel.add(&name, &text);
             let Some(rest) = name.strip_prefix("OUTLAST_") else { continue };
             // Without a section it belongs to the command line itself, like OUTLAST_CONFIG.
             if !rest.contains("__") {
@@ -127,6 +130,7 @@ impl Loader {
                 .expect("a test checks that each default is within its bounds");
             values.insert(setting.key, (value, Origin::Default));
         }
+        values.extend(self.otel.defaults());
         self.problems.extend(self.ranks.iter().flat_map(|source| alias_conflicts(source)));
         let mut subscriptions: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
         for (key, text, origin) in self.ranks.into_iter().flatten() {
@@ -148,6 +152,7 @@ impl Loader {
             .map(|(key, (value, origin))| Shown { key, value: value.to_string(), origin: origin.clone() })
             .collect();
         let mut config = Config::from_values(&values);
+        self.otel.apply(&mut config.tracing);
         let all = subscriptions::build(subscriptions, &mut self.problems);
         config.events.cluster_subscriptions =
             all.iter().filter(|it| !it.cluster.is_empty()).cloned().collect();

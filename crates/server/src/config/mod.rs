@@ -17,6 +17,7 @@ mod problem;
 mod reference;
 mod settings;
 mod subscriptions;
+mod traces;
 mod typed;
 mod value;
 
@@ -32,6 +33,7 @@ pub use reference::reference_page;
 pub use settings::{Profile, SETTINGS, Setting};
 pub use subscriptions::Subscription;
 pub use subscriptions::parse_url as parse_receiver;
+pub use traces::{OtlpProtocol, Tracing};
 pub use typed::{
     Config, Events, Grpc, Http, Lease, Loopback, Node, Placement, Runner, Serving, Storage, Tls, Upgrade,
     Work,

@@ -344,6 +344,30 @@ pub const SETTINGS: &[Setting] = &[
         "Colour in the `human` log format. `auto` enables it if standard error is a terminal and `NO_COLOR` is not set.",
     ),
     setting(
+        "tracing.endpoint",
+        Kind::Text,
+        "none",
+        "URL of an OpenTelemetry collector, such as `http://collector:4318`. Without a path, `/v1/traces` is used. `OTEL_EXPORTER_OTLP_ENDPOINT` supplies the default. With `none`, no spans are recorded.",
+    ),
+    setting(
+        "tracing.protocol",
+        Kind::Choice(super::traces::PROTOCOLS),
+        "http/protobuf",
+        "OTLP transport. Collectors usually accept `http/protobuf` on port 4318 and `grpc` on 4317. `OTEL_EXPORTER_OTLP_PROTOCOL` supplies the default.",
+    ),
+    setting(
+        "tracing.sample_percent",
+        Kind::Count { min: 0, max: 100 },
+        "100",
+        "Share of the traces sampled by callers to which the server adds its spans. Use the same value on all nodes.",
+    ),
+    setting(
+        "tracing.resource",
+        Kind::Texts,
+        "",
+        "Resource attributes of exported spans, as `NAME=VALUE`. They override `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME`.",
+    ),
+    setting(
         "runner.threads",
         Kind::Count { min: 0, max: 256 },
         "0",

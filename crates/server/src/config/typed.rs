@@ -51,6 +51,8 @@ pub struct Config {
     pub hubs: Hubs,
     /// `[log]`
     pub log: Log,
+    /// `[tracing]`
+    pub tracing: super::Tracing,
     /// `[runner]`
     pub runner: Runner,
     /// `[storage]`
@@ -297,6 +299,7 @@ impl Config {
             placement: read_placement(&read),
             hubs: Hubs::read(&read),
             log: read_log(&read),
+            tracing: super::Tracing::read(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
@@ -373,7 +376,7 @@ impl Config {
                 detail: "tls.certificate: a certificate needs its private key, tls.key".to_owned(),
             });
         }
-        if let Some((key, detail)) = self.location.complaint() {
+        for (key, detail) in [self.location.complaint(), self.tracing.complaint()].into_iter().flatten() {
             problems.push(Problem {
                 code: &codes::CONFIG_VALUE,
                 place: origin(key).to_string(),
@@ -489,7 +492,7 @@ impl Read<'_> {
         Some(self.text(key)).filter(|text| text != "none").map(PathBuf::from)
     }
 
-    fn texts(&self, key: &'static str) -> Vec<String> {
+    pub(super) fn texts(&self, key: &'static str) -> Vec<String> {
         match &self.0[key].0 {
             Value::Texts(texts) => texts.clone(),
             other => wrong(key, other),

@@ -18,9 +18,14 @@ impl Hub {
     /// Sends a worker's result to its partition and waits until it is durable.
     pub async fn answer(&self, token: &Token, command: Box<Command>) -> Result<Reply, Unavailable> {
         let counted = Counted::of(&command);
+        let span = self.dispatch().tracer().and_then(|tracer| tracer.result(token));
         let answering = Answering::begin(self, token);
         let answered = Answered { dispatch: self.dispatch(), token };
-        let reply = self.ask_member(self.member(token.partition)?, command, Some(answered)).await?;
+        let reply = self.ask_member(self.member(token.partition)?, command, Some(answered)).await;
+ if let Some(span) = span {
+ span.finish(reply.as_ref());
+ }
+ let reply = reply?;
         answering.spoken();
         counted.count(&reply, self.metrics());
         Ok(reply)

@@ -200,11 +200,15 @@ impl Hub {
         if let Some(addition) = Addition::of(&command) {
             Box::pin(self.check_deliverable(instance, addition)).await?;
         }
+        let span = self.dispatch().tracer().and_then(|tracer| tracer.request(instance, &command));
         let mut open = Open { hub: self, instance, begun: self.begun(&command) };
         let told = match QueueRequest::now() {
             None => self.ask_now(instance, command).await,
             Some(wish) => Box::pin(wish.ask(self, instance, command)).await,
         };
+        if let Some(span) = span {
+ span.finish(told.as_ref());
+ }
         open.begun.take_if(|_| told != Err(Unavailable::Unknown));
         told
     }

@@ -588,7 +588,8 @@ impl Node {
         let claims = Box::new(Claimed(Arc::clone(&routes)));
         let metrics = self.metrics.hub(&view.name);
         let (clock, alarm) = (Arc::clone(&self.platform.clock), self.gateway().alarm());
-        let measure = dispatch::Measure { clock, metrics: metrics.clone(), alarm };
+        let tracer = self.tracer().map(|tracer| dispatch::HubTracer::new(tracer, &view.name));
+        let measure = dispatch::Measure { clock, metrics: metrics.clone(), alarm, tracer };
         let elsewhere = Elsewhere::new(view.id, Arc::clone(&routes), Arc::clone(self.gateway()));
         let links = Arc::new(HubLinks {
             dispatch: Dispatch::new(view.id, signing, options, claims, measure),

@@ -62,6 +62,7 @@ pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, tak
 use crate::config::Config;
 use crate::node::queued::Queued;
 use crate::observe::metrics::Metrics;
+use crate::observe::traces::Tracer;
 use crate::partition::address::Delivery;
 use crate::partition::budget::Budget;
 use crate::partition::jobs::{SnapshotJob, StoreJob};
@@ -81,6 +82,7 @@ pub struct Node {
     config: Config,
     platform: Platform,
     metrics: Arc<Metrics>,
+    tracer: Option<Arc<Tracer>>,
     runners: Vec<RunnerHandle>,
     log: SharedLog,
     stores: Mailbox<StoreJob>,
@@ -206,6 +208,11 @@ impl Node {
         &self.metrics
     }
 
+    /// Records spans, if tracing is on.
+    pub(crate) fn tracer(&self) -> Option<&Arc<Tracer>> {
+        self.tracer.as_ref()
+    }
+
     /// Stops everything: nothing acknowledged is lost, and the next start has nothing to replay.
     pub async fn stop(&self) -> Result<(), storage::Error> {
         self.ready.send_replace(false);
@@ -264,6 +271,7 @@ impl Node {
         let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
         let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
         let mut node = Self {
+            tracer: config.tracing.tracer(&platform.clock),
             runners: Vec::new(),
             log: SharedLog::default(),
             stores: Mailbox::default(),

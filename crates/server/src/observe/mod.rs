@@ -1,4 +1,4 @@
-//! Observability: error codes, logs, metrics and stall detection.
+//! Observability: error codes, logs, metrics, traces and stall detection.
 //!
 //! `ingress::http` serves the metrics. The node sends no telemetry unless configured to.
 
@@ -10,3 +10,4 @@ pub mod metrics;
 pub mod pulse;
 mod relay;
 pub mod rfc3339;
+pub(crate) mod traces;

@@ -10,7 +10,7 @@ use engine::partition::effect::{Refusal, Reply};
 
 use super::backlog::SendBacklog;
 use super::calls;
-use crate::dispatch::{Dispatch, Token};
+use crate::dispatch::{CommandSpan, Dispatch, Token};
 use crate::partition::address::Tells;
 use crate::partition::messages::{Outcome, Query, QueryResult, Unavailable};
 use crate::transport::frame::FRAME_BYTES_MAX;
@@ -31,6 +31,7 @@ pub(super) struct Caller {
     unknown: Option<Bytes>,
     /// The hand-out that the call answers.
     answers: Option<(Dispatch, Token)>,
+    span: Option<CommandSpan>,
 }
 
 impl Caller {
@@ -44,7 +45,8 @@ impl Caller {
             true => calls::answer(&Err(Unavailable::NotLeading)),
             false => calls::outcome(&Err(Unavailable::Unknown)),
         };
-        Self { post: Arc::clone(post), node, call: call.call, unknown: Some(unknown), answers }
+        let span = answers.as_ref().and_then(|(dispatch, token)| dispatch.tracer()?.result(token));
+        Self { post: Arc::clone(post), node, call: call.call, unknown: Some(unknown), answers, span }
     }
 
     /// Whom the answer to this question is told.
@@ -76,6 +78,11 @@ fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
 
 impl Tells<Outcome> for Caller {
     fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
+        match (self.span.take(), &outcome) {
+            (Some(span), Ok(Outcome::Partition(reply))) => span.finish::<Unavailable>(Ok(reply)),
+            (Some(span), Err(why)) => span.finish(Err(why)),
+            (None, _) | (_, Ok(Outcome::Catalog(_))) => {}
+        }
         if outcome.is_err() {
             self.unanswered();
         } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))

@@ -28,6 +28,7 @@ use super::matcher::{AbandonedItem, Action, ItemStatus, Load, Matcher, WorkerCov
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 use super::options::Options;
 use super::size::SizeLimit;
+use super::spans::HubTracer;
 use super::token::{Invalid, Task, Token, TokenKey};
 use super::work_item::{Counts, Past};
 use crate::dispatch::Owner;
@@ -70,6 +71,8 @@ pub struct Measure {
     pub metrics: HubMetrics,
     /// Told whenever something is [due](Dispatch::due) at some time.
     pub alarm: Arc<Notify>,
+    /// `None` while tracing is off.
+    pub(crate) tracer: Option<HubTracer>,
 }
 
 #[cfg(test)]
@@ -77,7 +80,7 @@ impl Measure {
     /// One that nobody looks at.
     pub(crate) fn unseen() -> Self {
         let metrics = crate::observe::metrics::Metrics::new("test", Duration::ZERO).hub("default");
-        Self { clock: Arc::new(platform::real::RealClock::new()), metrics, alarm: Arc::default() }
+        Self { clock: Arc::new(platform::real::RealClock::new()), metrics, alarm: Arc::default(), tracer: None }
     }
 }
 
@@ -156,6 +159,11 @@ impl Dispatch {
             has_timeouts: AtomicBool::new(options.activity_max.is_some()),
             inner: Mutex::new(inner),
         }))
+    }
+
+    /// Records the hub's spans, if tracing is on.
+    pub(crate) fn tracer(&self) -> Option<&HubTracer> {
+        self.0.measure.tracer.as_ref()
     }
 
     /// Work is to be done. `Some`: a worker is free now; build the work and deliver it.

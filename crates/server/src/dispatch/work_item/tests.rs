@@ -42,6 +42,7 @@ fn turn(past: Vec<Bytes>, new: &[HistoryEvent]) -> Item {
         past_bytes: past.iter().map(Bytes::len).sum(),
         past,
         new_events: new.iter().map(|event| event.encode_to_vec().into()).collect(),
+        trace_parent: None,
         trace: Some(OrchestrationTraceContext { span_id: Some("s".into()), span_start_time: None }),
     };
     Item::Turn(turn, epoch())

@@ -128,4 +128,9 @@ super::codes! { START_CODES
         "The node did not start. As a standalone server it would have accepted writes that its cluster never sees."
         "Mount the volume or correct the path. If the data is lost, add `--join TOKEN --name NAME --rejoin` with a new token. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
     }
+    Warning TRACES_NOT_EXPORTED "OL-1050" "spans cannot be exported" {
+        "The OpenTelemetry collector is unreachable, too slow or rejects the spans, or an `OTEL_*` variable is invalid."
+        "Requests are not delayed. The node retries, and drops new spans while its queue is full."
+        "Check the collector, `tracing.endpoint` and `tracing.protocol`: port 4318 usually takes `http/protobuf`, and 4317 `grpc`. If the queue fills under load, lower `tracing.sample_percent`."
+    }
 }

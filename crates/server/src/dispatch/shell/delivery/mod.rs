@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use engine::id::Epoch;
 use engine::partition::command::Command;
 use engine::partition::view::TurnBudget;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -17,6 +16,7 @@ use super::{Dispatch, Route};
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::matcher::Assignment;
 use crate::dispatch::offer::{Kind, PerKind, Work};
+use crate::dispatch::token::Token;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};
 
@@ -139,7 +139,7 @@ impl Grant {
                 return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
             }
         };
-        if let (true, Some(route)) = (self.hand_out(token.epoch, item.is_kept(past)), &self.route) {
+        if let (true, Some(route)) = (self.hand_out(&item, &token, item.is_kept(past)), &self.route) {
             // Gone: the stream's end takes the item back. Full: cannot be, see `connect`.
             match route.sender.try_reserve() {
                 Ok(place) => {
@@ -154,14 +154,14 @@ impl Grant {
     }
 
     /// Marks the item as sent, and as sticky if `is_kept`. `false` if it is no longer wanted.
-    fn hand_out(&self, epoch: Epoch, is_kept: bool) -> bool {
+    fn hand_out(&self, item: &Item, token: &Token, is_kept: bool) -> bool {
         let Assignment { hand_out, work, attempt, .. } = &self.assignment;
         let measure = &self.dispatch.0.measure;
         let now = measure.clock.monotonic();
         let (mut wanted, mut waited) = (false, None);
         self.dispatch.change(|board| {
             board.it_is(now);
-            (wanted, waited) = (board.deliver(*hand_out, epoch), board.waited(*hand_out));
+            (wanted, waited) = (board.deliver(*hand_out, token.epoch), board.waited(*hand_out));
             if is_kept {
                 board.keeps(*hand_out);
             }
@@ -169,6 +169,9 @@ impl Grant {
         // Later attempts waited for other reasons than want of workers.
         if let (Kind::Activity, 1, Some(waited)) = (work.kind(), attempt, waited) {
             measure.metrics.activity_wait_seconds.observe(waited.as_secs_f64());
+        }
+        if wanted && let Some(tracer) = &measure.tracer {
+            tracer.delivered(item, token, waited.unwrap_or_default());
         }
         wanted
     }
