@@ -338,7 +338,7 @@ impl Admits for Admitting {
                     Ok(node.id)
                 }
                 Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !asks.rejoin => {
-                    Err(refused(format!("{why}; if that node has lost its data, add --rejoin to replace it")))
+                    Err(refused(format!("{why}; if that node has lost its data, add --rejoin and use a token from `outlast cluster token --rejoin NAME`")))
                 }
                 Ok(Reply::Refused(why)) => Err(refused(why.to_string())),
                 Ok(other) => {

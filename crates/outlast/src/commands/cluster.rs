@@ -80,6 +80,9 @@ pub(crate) struct Token {
     /// Lifetime of the token, from 1m to 30d
     #[arg(long = "ttl", alias = "valid", default_value = "24h", value_name = "DURATION")]
     valid: String,
+    /// Create a token that only replaces this member, which has lost its data (see `outlast serve --rejoin`)
+    #[arg(long, value_name = "NAME")]
+    rejoin: Option<String>,
 }
 
 /// Arguments of `outlast cluster certificate`.
@@ -200,18 +203,19 @@ impl Init {
 
 impl Token {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { directory, valid } = self;
+        let Self { directory, valid, rejoin } = self;
         let data = directory.find_to_write()?;
         let valid = parse_valid(&valid)?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
-        let made = tokens::make(&Files::new(disk, &data), valid, clock.wall(), &*entropy);
+        let made = tokens::make_for(&Files::new(disk, &data), rejoin.as_deref(), valid, clock.wall(), &*entropy);
         let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         let token = made.encode();
         let json = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
         output::print_token(Some(&token), &json, global)?;
         if !global.quiet {
             note("\nkeep the token secret: it lets one node join the cluster. On the new machine, run:");
-            note("  outlast serve --join TOKEN --address HOST:4003");
+            let flags = rejoin.map(|name| format!(" --name {name} --rejoin")).unwrap_or_default();
+note(&format!("  outlast serve --join TOKEN --address HOST:4003{flags}"));
             near_only(&made.address).iter().for_each(|line| note(line));
         }
         Ok(Exit::Done)

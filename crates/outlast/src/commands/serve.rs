@@ -85,7 +85,7 @@ struct Join {
     /// peers.listen]
     #[arg(long, requires = "join", value_name = "HOST:PORT")]
     address: Option<String>,
-    /// Replace the member called --name, which has lost its data. Its replicas are rebuilt from the other nodes
+    /// Replace the member called --name, which has lost its data. Needs a token from `outlast cluster token --rejoin NAME`
     #[arg(long, requires = "name")]
     rejoin: bool,
 }

@@ -46,11 +46,16 @@ fn a_member_keeps_its_site_and_rejoins_under_its_name_after_losing_its_data() {
     };
     is_refused("--site north", "OL-1041");
     assert!(!data.exists(), "a refused start leaves nothing under the mount point");
-    let token = cluster.admin("token", &[]);
-    let join = format!("--join {} --name", token["token"].as_str().expect("a token"));
-    is_refused(&format!("{join} n3 --rejoin --address {}", free()), "n3 is still running");
-    let join = format!("{join} n2 --address {}", old["address"].as_str().expect("an address"));
-    is_refused(&join, "add --rejoin");
+    let join = |scope: &[&str], name: &str, address: &str| {
+        let token = cluster.admin("token", scope);
+        format!("--join {} --name {name} --address {address}", token["token"].as_str().expect("a token"))
+    };
+    is_refused(&(join(&["--rejoin", "n3"], "n3", &free()) + " --rejoin"), "n3 is still running");
+    let address = old["address"].as_str().expect("an address");
+    is_refused(&join(&[], "n2", address), "add --rejoin");
+    is_refused(&(join(&[], "n2", address) + " --rejoin"), "this token cannot replace a member");
+    is_refused(&(join(&["--rejoin", "n3"], "n2", address) + " --rejoin"), "only works with `--name n3 --rejoin`");
+    let join = join(&["--rejoin", "n2"], "n2", address);
     is_refused(&format!("{join} --rejoin"), "add --site=north --upgrade-domain=u4");
 
     let rejoin = format!("{join} --rejoin --site=north --upgrade-domain=u4");

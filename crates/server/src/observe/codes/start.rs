@@ -126,7 +126,7 @@ super::codes! { START_CODES
     Error MEMBER_WITHOUT_DATA "OL-1041" "node has cluster settings but no data" {
         "The node has a location or peer addresses, but its data directory is empty and it has no join token. Its volume may not be mounted."
         "The node did not start. As a standalone server it would have accepted writes that its cluster never sees."
-        "Mount the volume or correct the path. If the data is lost, add `--join TOKEN --name NAME --rejoin` with a new token. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
+        "Mount the volume or correct the path. If the data is lost, add `--join TOKEN --name NAME --rejoin` with a token from `outlast cluster token --rejoin NAME`. For a new cluster, run `outlast cluster init` first; for a single server, add `--standalone`."
     }
     Warning TRACES_NOT_EXPORTED "OL-1050" "spans cannot be exported" {
         "The OpenTelemetry collector is unreachable, too slow or rejects the spans, or an `OTEL_*` variable is invalid."

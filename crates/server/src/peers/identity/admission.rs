@@ -246,8 +246,8 @@ impl Joins {
             return Err(Refusal::new(&codes::PEER_VERSION, text));
         }
         let authority = self.authority()?;
-        self.bind(secret, public_key.clone()).await?;
         bootstrap::check(&name, &address)?;
+        self.bind(secret, public_key.clone(), rejoin.then(|| name.clone())).await?;
         // A key from before a CA rotation may be stolen, and must not identify its old node.
         let join = *blake3::Hasher::new()
             .update(authority.certificate_pem().as_bytes())
@@ -264,10 +264,10 @@ impl Joins {
     }
 
     /// Looks at a token and binds it to a key: one at a time, on a thread that may wait for the disk.
-    async fn bind(&self, secret: Vec<u8>, public_key: Vec<u8>) -> Result<(), Refusal> {
+    async fn bind(&self, secret: Vec<u8>, public_key: Vec<u8>, replaces: Option<String>) -> Result<(), Refusal> {
         let _one = self.binding.lock().await;
         let (files, now) = (self.files.clone(), self.clock.wall());
-        let bound = tokio::task::spawn_blocking(move || tokens::use_up(&files, &secret, &public_key, now));
+        let bound = tokio::task::spawn_blocking(move || tokens::use_up(&files, &secret, &public_key, replaces.as_deref(), now));
         bound.await.unwrap_or_else(|error| Err(Refusal::new(&codes::INTERNAL, error.to_string())))
     }
 }

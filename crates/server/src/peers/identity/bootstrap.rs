@@ -20,12 +20,17 @@ use crate::peers::Refusal;
 /// The number of the first node.
 pub const FIRST: NodeId = NodeId(1);
 
-/// Checks what a node is to be called and where it is reached.
-pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
+pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if !is_node_name(name) {
         let text = format!("invalid node name {name:?}: use at most 64 letters, digits, `-`, `_` and `.`");
         return Err(Refusal::new(&codes::PARAMETER_INVALID, text));
     }
+    Ok(())
+}
+
+/// Checks what a node is to be called and where it is reached.
+pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
+    check_name(name)?;
     if !is_address(address) {
         return Err(Refusal::new(
             &codes::PARAMETER_INVALID,

@@ -99,7 +99,7 @@ mod tests {
             assert_eq!(identity.ca, certificate("the new one", &made).unwrap());
             assert!(is_signed(&identity.shown.now(), &identity.ca, &own.public));
             assert!(files.authority(&kept).unwrap().is_none());
-            tokens::use_up(&files, &token.secret, &own.public, NOW).unwrap_err();
+            tokens::use_up(&files, &token.secret, &own.public, None, NOW).unwrap_err();
             if is_done {
                 return assert!(ios > 10, "{ios}");
             }

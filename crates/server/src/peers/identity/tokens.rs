@@ -128,6 +128,9 @@ struct Stored {
     expires: u64,
     /// A hash of the public key that it was used with.
     used_by: Option<String>,
+    /// The member that its holder may replace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replaces: Option<String>,
 }
 
 fn file_of(secret: &[u8]) -> String {
@@ -153,6 +156,18 @@ pub fn make(
     now: Duration,
     entropy: &dyn Entropy,
 ) -> Result<JoinToken, Refusal> {
+    make_for(files, None, valid, now, entropy)
+}
+
+/// Like [`make`]. With `replaces`, the token admits only a node that rejoins under that name.
+pub fn make_for(
+    files: &Files,
+    replaces: Option<&str>,
+    valid: Duration,
+    now: Duration,
+    entropy: &dyn Entropy,
+) -> Result<JoinToken, Refusal> {
+    replaces.map(super::bootstrap::check_name).transpose()?;
     let kept = files.of_a_node()?;
     files.needed_authority(&kept)?;
     let mut live = 0;
@@ -173,7 +188,7 @@ pub fn make(
     let fingerprint = files.identity(&kept)?.fingerprint();
     let maker = (kept.cluster, kept.node);
     let token = JoinToken { address: kept.address, fingerprint, maker, secret, expires: now + valid };
-    let stored = Stored { schema: 1, expires: token.expires.as_secs(), used_by: None };
+    let stored = Stored { schema: 1, expires: token.expires.as_secs(), used_by: None, replaces: replaces.map(str::to_owned) };
     store(files, &file_of(&secret), &stored)?;
     Ok(token)
 }
@@ -184,11 +199,21 @@ pub(super) fn end_all(files: &Files) -> Result<(), Refusal> {
 }
 
 /// Binds a token to the key of the node that shows it. The caller lets one in at a time.
-pub(super) fn use_up(files: &Files, secret: &[u8], public_key: &[u8], now: Duration) -> Result<(), Refusal> {
+/// `replaces` is the member that the node asks to replace.
+pub(super) fn use_up(files: &Files, secret: &[u8], public_key: &[u8], replaces: Option<&str>, now: Duration) -> Result<(), Refusal> {
     let name = file_of(secret);
     let invalid = |text: &str| Refusal::new(&codes::JOIN_TOKEN_INVALID, text);
     let mut stored = load(files, &name)?.ok_or_else(|| invalid("this node did not issue the token"))?;
     check_time(stored.expires, now)?;
+    match (stored.replaces.as_deref(), replaces) {
+        (Some(allowed), asked) if asked != Some(allowed) => {
+            return Err(invalid(&format!("this token only works with `--name {allowed} --rejoin`")));
+        }
+        (None, Some(name)) => {
+            return Err(invalid(&format!("this token cannot replace a member; create one with `outlast cluster token --rejoin {name}`")));
+        }
+        _ => {}
+    }
     let key = blake3::hash(public_key).to_hex().to_string();
     match &stored.used_by {
         Some(used_by) if *used_by == key => Ok(()),
