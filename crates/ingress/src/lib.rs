@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 
 pub mod auth;
 pub mod bind;
+mod bootstrap;
 mod calls;
 mod excerpt;
 pub mod grpc;

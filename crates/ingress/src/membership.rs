@@ -18,6 +18,7 @@ use server::observe::codes;
 use server::peers::Refusal;
 use server::peers::gateway::Gateway;
 use server::peers::identity::admission::{Admits, Admitted, Asks, Joins};
+use server::peers::identity::discovery::SecretFile;
 use server::peers::identity::files::{Files, NodeRecord};
 use server::peers::identity::rejoin::check_replacement;
 use server::peers::identity::renewal::Renewing;
@@ -34,8 +35,6 @@ use crate::serve::Error;
 const FIRST_WAIT: Duration = Duration::from_secs(15);
 /// Bytes of an attempt to register.
 const JOIN_BYTES: usize = 16;
-/// Who has let a node in, for the audit log: a token says nothing of who made it.
-const BY: &str = "join-token";
 
 /// The identity and peer configuration of a cluster member.
 #[derive(Debug)]
@@ -78,8 +77,9 @@ impl Carrier for Late {
 
 impl Membership {
     /// The cluster that the data directory is part of, if it is part of one. Listens for others from now
-    /// on, and lets them wait.
+    /// on, and lets them wait. An empty node with bootstrap settings first founds or joins its cluster.
     pub(crate) async fn open(config: &Config, platform: &Platform) -> Result<Option<Self>, Error> {
+        let bound = Box::pin(crate::bootstrap::run(config, platform)).await?;
         let files = Files::new(Arc::clone(&platform.disk), &config.node.data_dir);
         let Some(mut kept) = files.read()? else { return Ok(None) };
         files.check_data(&kept)?;
@@ -87,7 +87,10 @@ impl Membership {
             kept.address.clone_from(address);
         }
         let Some(address) = config.peers.listen_as(&kept.address).first().copied() else { return Ok(None) };
-        let listener = bind(address, "peers.listen").await?;
+        let listener = match bound {
+            Some(listener) => listener,
+            None => bind(address, "peers.listen").await?,
+        };
         let founds = !files.ran_before()?;
         let mut join = vec![0; JOIN_BYTES];
         platform.entropy.fill(&mut join);
@@ -156,6 +159,7 @@ impl Membership {
         let admits = Arc::new(Admitting(Arc::clone(node)));
         let clock = Arc::clone(&self.platform.clock);
         let joins = Joins::new(self.files.clone(), self.kept.clone(), admits, Arc::clone(&clock))?;
+        let joins = joins.with_secret(SecretFile::of(&node.config().bootstrap, &self.platform.disk));
         let identity = Arc::new(self.files.identity(&self.kept)?);
         let renewing = Renewing {
             files: self.files.clone(),
@@ -332,7 +336,7 @@ impl Admits for Admitting {
                 join: asks.join.to_vec().into(),
                 ..RegisterNode::default()
             };
-            match self.0.change_layout(audited(BY, Command::RegisterNode(node))).await {
+            match self.0.change_layout(audited(asks.credential.actor(), Command::RegisterNode(node))).await {
                 Ok(Reply::Node(node)) => {
                     self.0.catalog_moved();
                     Ok(node.id)
@@ -372,6 +376,7 @@ mod tests {
             witness: false,
             join: [2; 32],
             rejoin: false,
+            credential: server::peers::identity::admission::JoinCredential::Token,
         };
         for _ in 0..2 {
             assert_eq!(admitting.admit(asks.clone()).await.expect("it may join"), NodeId(2));

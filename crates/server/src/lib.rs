@@ -27,4 +27,5 @@ pub mod schedules;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod transport;
+pub mod unattended;
 pub mod webhook;

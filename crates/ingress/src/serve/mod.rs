@@ -71,13 +71,10 @@ const DISPATCH_TICK: Duration = Duration::from_millis(100);
 impl Server {
     /// Takes the addresses, brings up the node, then takes calls. Addresses come first, because a
     /// server that nobody can reach should not touch data; HTTP answers from then on, so that
-    /// `/readyz` says "not yet" while the node replays.
+    /// `/readyz` says "not yet" while the node waits for its bootstrap peers or replays.
     pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
         let listening = Listening::open(&config).await?;
         let addresses = listening.addresses();
-        let mut membership = Membership::open(&config, &platform).await?;
-        let place =
-            membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
         let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
         let (phase, _) = watch::channel(Phase::Serving);
         let mut listeners = JoinSet::new();
@@ -90,6 +87,9 @@ impl Server {
             let router = http::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
             listeners.spawn(http::serve(listener.socket, router, door, stopped));
         }
+        let mut membership = Membership::open(&config, &platform).await?;
+        let place =
+            membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
         let node = Node::start(config, platform, metrics, place).await?;
         // After the directory is locked, and before the location is registered.
         server::node::cluster::location::store(&*node.platform().disk, node.config());
@@ -107,6 +107,8 @@ impl Server {
         api.serve_node(Arc::clone(&node));
         let stopped = reached(phase.subscribe(), Phase::Stopped);
         listeners.spawn(server::offline::announce::run(Arc::clone(&backup), stopped));
+        let stopped = reached(phase.subscribe(), Phase::Draining);
+        listeners.spawn(server::unattended::run(Arc::clone(&backup), stopped));
         listeners.spawn(watchdog::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {

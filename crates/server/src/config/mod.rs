@@ -7,6 +7,7 @@
 //! that all replicas must agree on (`engine::limits`).
 
 mod backup;
+mod bootstrap;
 mod file;
 mod guarded;
 mod hubs;
@@ -22,6 +23,7 @@ mod typed;
 mod value;
 
 pub use backup::Backup;
+pub use bootstrap::{Bootstrap, BootstrapPeer};
 pub use guarded::Guarded;
 pub use hubs::{Hubs, IdReusePolicy, Retention};
 pub use load::{Loaded, Loader, Origin, Shown};

@@ -257,6 +257,36 @@ pub const SETTINGS: &[Setting] = &[
         "How long a peer may send nothing before this node closes the connection and reconnects. A shorter timeout detects failures sooner; a longer one tolerates network stalls.",
     ),
     setting(
+        "bootstrap.peers",
+        Kind::Texts,
+        "",
+        "All nodes of the cluster, including this one, as `HOST:PORT` or `NAME=HOST:PORT`. A node with an empty data directory joins their cluster, replacing the member of its name if there is one. A cluster is created only if every peer reports that it is empty. The name defaults to the first label of the host name.",
+    ),
+    setting(
+        "bootstrap.secret_file",
+        Kind::Path,
+        "none",
+        "File with the secret that all bootstrap peers share, of at least 32 random characters. Whoever has it and can reach the peer port can join and obtain the CA key. The file is reread without a restart.",
+    ),
+    setting(
+        "bootstrap.create",
+        Kind::Flag,
+        "true",
+        "Allow creating a cluster when every peer is empty. Set it to `false` once the cluster exists, so that nodes wait if all their volumes are missing.",
+    ),
+    setting(
+        "bootstrap.backup",
+        Kind::Text,
+        "none",
+        "Backup location, such as `s3://BUCKET/PREFIX`, that becomes the cluster default if there is none and the cluster is not locked. To change an existing default, use `outlast backup enable --default`.",
+    ),
+    setting(
+        "bootstrap.backup_keep_days",
+        Kind::Count { min: 1, max: 3_650 },
+        "7",
+        "Days for which restore points are kept at `bootstrap.backup`.",
+    ),
+    setting(
         "lease.failover_timeout",
         span(SECOND, 10 * MINUTE),
         "10s",

@@ -41,6 +41,8 @@ pub struct Config {
     pub guarded: Guarded,
     /// `[peers]`
     pub peers: Peers,
+    /// `[bootstrap]`
+    pub bootstrap: super::Bootstrap,
     /// `[lease]`
     pub lease: Lease,
     /// `[serving]`
@@ -294,6 +296,7 @@ impl Config {
                 proxy: Some(read.place("peers.proxy")).filter(|proxy| !proxy.is_empty()),
                 silence_max: read.time("peers.failure_timeout"),
             },
+            bootstrap: super::Bootstrap::read(&read),
             lease: Lease { silence_max: read.time("lease.failover_timeout") },
             serving: read_serving(&read),
             placement: read_placement(&read),
@@ -376,7 +379,8 @@ impl Config {
                 detail: "tls.certificate: a certificate needs its private key, tls.key".to_owned(),
             });
         }
-        for (key, detail) in [self.location.complaint(), self.tracing.complaint()].into_iter().flatten() {
+        let complaints = [self.location.complaint(), self.tracing.complaint(), self.bootstrap.complaint()];
+for (key, detail) in complaints.into_iter().flatten() {
             problems.push(Problem {
                 code: &codes::CONFIG_VALUE,
                 place: origin(key).to_string(),

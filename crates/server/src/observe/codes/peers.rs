@@ -188,4 +188,24 @@ super::codes! { PEER_CODES
         "The hub will not fail over to these workers if the owner's workers die."
         "Give the workers of all sites the same app, with `outlast credential create NAME --app APP`."
     }
+    Warning BOOTSTRAP_WAITING "OL-5060" "empty node is waiting for its bootstrap peers" {
+        "No member has admitted this node, and not every peer has reported that it is empty."
+        "The node is not ready and keeps trying. It creates no cluster, because a peer that does not respond may hold one."
+        "Start every node in `bootstrap.peers`, and check DNS and the peer port. If a member refuses the node, the message gives the reason."
+    }
+    Error BOOTSTRAP_SECRET "OL-5061" "bootstrap secret is unusable or does not match" {
+        "`bootstrap.secret_file` is unreadable or too short, or a peer has another secret or none."
+        "The empty node neither joins nor creates a cluster. Existing members are unaffected."
+        "Give all nodes the same secret, for example from `openssl rand -hex 32`. Running nodes reread the file."
+    }
+    Error BOOTSTRAP_CONFLICT "OL-5062" "bootstrap peers contradict each other" {
+        "The peers have different lists or belong to different clusters, the addresses do not reach one node each, or the first peer is a witness."
+        "The empty node neither joins nor creates a cluster."
+        "Give all nodes the same `bootstrap.peers`, with one address for each node that the node itself can also reach."
+    }
+    Warning BOOTSTRAP_BACKUP "OL-5063" "default backup cannot be enabled" {
+        "The catalog leader cannot use the location in `bootstrap.backup`."
+        "Task hubs without their own backup location are not backed up. The node retries at least once a minute."
+        "Check the bucket and the nodes' credentials, and confirm with `outlast backup status`."
+    }
 }

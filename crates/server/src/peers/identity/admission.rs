@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::ca::CertificateAuthority;
+use super::discovery::SecretFile;
 use super::files::{Files, NodeRecord};
 use super::{bootstrap, is_for, tokens};
 use crate::observe::codes;
@@ -86,7 +87,32 @@ pub(super) struct Answer {
     pub nodes: BTreeMap<u64, String>,
 }
 
-/// A node that asks to be let in; its token is good.
+impl Answer {
+    pub(super) fn refused(why: &Refusal) -> Self {
+        Self { code: why.code.id.to_owned(), text: why.text.clone(), ..Self::default() }
+    }
+}
+
+/// What a joining node authenticates with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JoinCredential {
+    /// A token from `outlast cluster token`.
+    Token,
+    /// `bootstrap.secret_file`.
+    BootstrapSecret,
+}
+
+impl JoinCredential {
+    /// The actor in the audit log.
+    pub fn actor(self) -> &'static str {
+        match self {
+            Self::Token => "join-token",
+            Self::BootstrapSecret => "bootstrap",
+        }
+    }
+}
+
+/// An authenticated request to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct Asks {
@@ -108,6 +134,8 @@ pub struct Asks {
     pub join: [u8; 32],
     /// It replaces the member of the same name, which has lost its data.
     pub rejoin: bool,
+    /// How it was authenticated.
+    pub credential: JoinCredential,
 }
 
 /// The answer of [`Admits`].
@@ -123,7 +151,8 @@ pub trait Admits: Send + Sync + fmt::Debug {
 #[derive(Debug)]
 pub struct Joins {
     files: Files,
-    kept: NodeRecord,
+    pub(super) kept: NodeRecord,
+    pub(super) secret: Option<SecretFile>,
     admits: Arc<dyn Admits>,
     clock: Arc<dyn Clock>,
     /// Held while a token is looked at and bound.
@@ -140,11 +169,17 @@ impl Joins {
     ) -> Result<Self, Refusal> {
         files.authority(&kept)?;
         let binding = tokio::sync::Mutex::default();
-        Ok(Self { files, kept, admits, clock, binding })
+        Ok(Self { files, kept, secret: None, admits, clock, binding })
+    }
+
+    /// Also admits nodes that have the bootstrap secret.
+    #[must_use]
+    pub fn with_secret(self, secret: Option<SecretFile>) -> Self {
+        Self { secret, ..self }
     }
 
     /// Read for each who asks: the key may be brought or taken away while the node runs.
-    fn authority(&self) -> Result<CertificateAuthority, Refusal> {
+    pub(super) fn authority(&self) -> Result<CertificateAuthority, Refusal> {
         let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key");
         self.files.authority(&self.kept)?.ok_or_else(none)
     }
@@ -160,11 +195,11 @@ impl Joins {
         let request = timeout(patience, incoming.hear::<Request>(&mut stream)).await;
         let request = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
         let is_node = !request.certificate.is_empty();
-        let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request, nodes).await };
+        let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request, nodes, JoinCredential::Token).await };
         let answer = match &admitted {
             Ok((_, answer)) => answer.clone(),
             Err(refusal) => {
-                Answer { code: refusal.code.id.to_owned(), text: refusal.text.clone(), ..Answer::default() }
+                Answer::refused(refusal)
             }
         };
         let answering = async {
@@ -219,10 +254,12 @@ impl Joins {
         }
     }
 
-    async fn admit(
+    /// A token is verified here, but the bootstrap secret by the caller.
+    pub(super) async fn admit(
         &self,
         request: Request,
         nodes: BTreeMap<NodeId, String>,
+        credential: JoinCredential,
     ) -> Result<(NodeId, Answer), Refusal> {
         let Request {
             protocol,
@@ -247,14 +284,14 @@ impl Joins {
         }
         let authority = self.authority()?;
         bootstrap::check(&name, &address)?;
-        self.bind(secret, public_key.clone(), rejoin.then(|| name.clone())).await?;
+        if credential == JoinCredential::Token { self.bind(secret, public_key.clone(), rejoin.then(|| name.clone())).await?; }
         // A key from before a CA rotation may be stolen, and must not identify its old node.
         let join = *blake3::Hasher::new()
             .update(authority.certificate_pem().as_bytes())
             .update(&public_key)
             .finalize()
             .as_bytes();
-        let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join, rejoin };
+        let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join, rejoin, credential };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
         let certificate = authority.sign(node, &public_key, self.clock.wall());

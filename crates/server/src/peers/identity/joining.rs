@@ -28,7 +28,7 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
 /// How long the cluster may take to answer.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 /// An answer holds two certificates and an address for each node.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+pub(super) const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// What a node says of itself when it joins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub async fn join(
     }
     bootstrap::check(&wanted.name, &wanted.address)?;
     check_reached(token, &wanted.address)?;
-    let request = request(token, &wanted, &key);
+    let request = request(&token.secret, &wanted, &key);
     let whom = (token.fingerprint, Some(token.maker));
     let asking = timeout(ANSWERED_WITHIN, ask(&token.address, whom, &request, way, clock));
     let answer = asking.await.unwrap_or(Err(HandshakeError::Late));
@@ -93,7 +93,12 @@ pub async fn join(
     if !answer.code.is_empty() {
         return Err(Refusal::told(&answer.code, &answer.text));
     }
-    keep(files, token, wanted, key, answer)
+    let (kept, proof, authority) = read_answer(wanted, key, answer)?;
+    if authority != token.fingerprint {
+        return Err(Refusal::new(&codes::PEER_NONSENSE, "invalid response: its CA does not match the token"));
+    }
+    files.keep(&kept, &proof)?;
+    Ok(kept)
 }
 
 /// Keeps where a node is reached from now on, if that has changed. The others hear of it when it starts.
@@ -156,11 +161,11 @@ pub(super) async fn ask(
     Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)
 }
 
-fn request(token: &JoinToken, wanted: &Wanted, key: &NewKey) -> Request {
+pub(super) fn request(secret: &[u8], wanted: &Wanted, key: &NewKey) -> Request {
     Request {
         protocol: PROTOCOL_OLDEST,
         edition: PROTOCOL,
-        secret: token.secret.to_vec(),
+        secret: secret.to_vec(),
         public_key: key.public.clone(),
         name: wanted.name.clone(),
         address: wanted.address.clone(),
@@ -173,13 +178,8 @@ fn request(token: &JoinToken, wanted: &Wanted, key: &NewKey) -> Request {
     }
 }
 
-fn keep(
-    files: &Files,
-    token: &JoinToken,
-    wanted: Wanted,
-    key: NewKey,
-    answer: Answer,
-) -> Result<NodeRecord, Refusal> {
+/// Validates the identity that an admitted node was given. The fingerprint is that of its CA.
+pub(super) fn read_answer(wanted: Wanted, key: NewKey, answer: Answer) -> Result<(NodeRecord, NodeCredentials, Fingerprint), Refusal> {
     let nonsense = |why: String| Refusal::new(&codes::PEER_NONSENSE, format!("invalid response: {why}"));
     let cluster =
         <[u8; 16]>::try_from(answer.cluster).map_err(|_| nonsense("invalid cluster id".to_owned()))?;
@@ -194,12 +194,7 @@ fn keep(
     let proof = NodeCredentials { ca: answer.ca, certificate: answer.certificate, key: key.pem };
     let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &proof);
     let identity = identity.map_err(|error| nonsense(error.to_string()))?;
-    let authority: Fingerprint = identity.fingerprint();
-    if authority != token.fingerprint {
-        return Err(nonsense("its CA does not match the token".to_owned()));
-    }
-    files.keep(&kept, &proof)?;
-    Ok(kept)
+    Ok((kept, proof, identity.fingerprint()))
 }
 
 /// Why a node at an address did not answer what it was asked.

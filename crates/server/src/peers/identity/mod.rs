@@ -5,6 +5,7 @@
 //!
 //! - [`ca`] issues certificates, [`clients`] those for client listeners, and [`files`] stores them.
 //! - [`bootstrap`] creates a cluster. [`tokens`], [`joining`] and [`admission`] add nodes.
+//! - [`discovery`] does both unattended, from a peer list and a shared secret.
 //! - [`renewal`] renews a certificate before it expires. [`ca_rotation`] replaces the CA.
 //! - [`rejoin`] handles a member that has lost its data directory.
 
@@ -13,6 +14,7 @@ pub mod bootstrap;
 pub mod ca;
 pub mod ca_rotation;
 pub mod clients;
+pub mod discovery;
 pub mod files;
 pub mod joining;
 pub mod rejoin;

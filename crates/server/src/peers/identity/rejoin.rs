@@ -5,7 +5,7 @@
 
 use engine::catalog::NodeView;
 
-use super::admission::Asks;
+use super::admission::{Asks, JoinCredential};
 use super::files::Files;
 use crate::config::Config;
 use crate::observe::codes;
@@ -24,7 +24,7 @@ pub fn check_standalone(files: &Files, config: &Config) -> Result<(), Refusal> {
         ("peers.moved", !peers.moved().is_empty()),
     ];
     let set: Vec<_> = settings.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| key).collect();
-    if set.is_empty() || files.read()?.is_some() || files.has_data()? {
+    if set.is_empty() || !config.bootstrap.peers.is_empty() || files.read()?.is_some() || files.has_data()? {
         return Ok(());
     }
     let text = format!("the data directory is empty, but the node has cluster settings ({})", set.join(", "));
@@ -44,6 +44,8 @@ pub fn check_replacement(old: &NodeView, is_unresponsive: bool, asks: &Asks) -> 
     flags.extend((old.witness && !asks.witness).then(|| "--witness".to_owned()));
     let text = if !is_unresponsive {
         format!("node {name} is still running; stop it before another takes its place")
+    } else if asks.credential == JoinCredential::BootstrapSecret && asks.address != old.address {
+        format!("node {name} has another address, {}; to replace it, use `outlast cluster token --rejoin {name}`", old.address)
     } else if flags.is_empty() {
         return Ok(());
     } else {

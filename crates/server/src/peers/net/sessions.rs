@@ -303,7 +303,13 @@ async fn hear(
         }
         Ok(Met::Joiner(stream, joins)) => {
             let nodes = known.borrow().clone();
-            match joins.hear(stream, nodes, patience).await {
+            let is_bootstrap = stream.get_ref().1.alpn_protocol() == Some(tls::BOOTSTRAP);
+            let admitted = if is_bootstrap {
+                Box::pin(joins.serve_bootstrap(stream, nodes)).await
+            } else {
+                joins.hear(stream, nodes, patience).await
+            };
+            match admitted {
                 Ok(Some(node)) => tracing::info!(node = node.0, %from, "a node has joined the cluster"),
                 Ok(None) => {}
                 Err(trouble) => shared.quiet.tell_heard(from, &trouble),
@@ -344,7 +350,7 @@ async fn accept_tls(shared: &Shared, stream: TcpStream) -> Result<TlsStream<TcpS
 async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError> {
     let stream = Box::pin(accept_tls(shared, stream)).await?;
     let (_, connection) = stream.get_ref();
-    if connection.alpn_protocol() == Some(tls::JOIN) {
+    if matches!(connection.alpn_protocol(), Some(tls::JOIN | tls::BOOTSTRAP)) {
         let joins = shared.joins.clone().ok_or_else(|| {
             HandshakeError::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key"))
         });

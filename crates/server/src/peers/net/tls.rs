@@ -32,6 +32,8 @@ pub(super) const SESSION: &[u8] = b"outlast-session";
 pub(super) const DETOUR: &[u8] = b"outlast-detour";
 /// What those ask for who are no node yet.
 pub(in crate::peers) const JOIN: &[u8] = b"outlast-join";
+/// Probes and joins that are authenticated by the bootstrap secret.
+pub(super) const BOOTSTRAP: &[u8] = b"outlast-bootstrap";
 
 /// The clock that certificates are measured by.
 #[derive(Debug)]
@@ -44,7 +46,7 @@ impl TimeProvider for Wall {
 }
 
 /// What the listener does. Whether there was a certificate is asked later: those who join have none.
-pub(super) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ServerConfig>, Unusable> {
+pub(in crate::peers) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ServerConfig>, Unusable> {
     let provider = Arc::new(ring::default_provider());
     let roots = Arc::new(roots(&identity.ca)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -56,7 +58,7 @@ pub(super) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(Shows::of(identity)?));
-    config.alpn_protocols = vec![SESSION.to_vec(), DETOUR.to_vec(), JOIN.to_vec()];
+    config.alpn_protocols = vec![SESSION.to_vec(), DETOUR.to_vec(), JOIN.to_vec(), BOOTSTRAP.to_vec()];
     // A resumed connection would not show its certificate again.
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
@@ -102,15 +104,24 @@ pub(in crate::peers) fn joining(
     fingerprint: Fingerprint,
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<ClientConfig>, Unusable> {
+    without_certificate(Trust::Fingerprint(fingerprint), JOIN, clock)
+}
+
+/// TLS for a node that knows no CA. The caller must authenticate the server by the bootstrap secret.
+pub(in crate::peers) fn bootstrapping(clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
+    without_certificate(Trust::Presented, BOOTSTRAP, clock)
+}
+
+fn without_certificate(trust: Trust, protocol: &[u8], clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
     let provider = Arc::new(ring::default_provider());
-    let verifier = OfCluster { trust: Trust::Fingerprint(fingerprint), algorithms: algorithms(&provider) };
+    let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    config.alpn_protocols = vec![JOIN.to_vec()];
+    config.alpn_protocols = vec![protocol.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
     Ok(Arc::new(config))
@@ -182,21 +193,21 @@ struct OfCluster {
 enum Trust {
     Authority(RootCertStore),
     Fingerprint(Fingerprint),
+    /// Whichever CA the server presents, which authenticates nothing.
+    Presented,
 }
 
 impl Trust {
     /// The trusted CA. Peers present it along with their own certificate.
     fn roots(&self, shown: &[CertificateDer<'_>]) -> Result<Cow<'_, RootCertStore>, rustls::Error> {
-        match self {
-            Self::Authority(roots) => Ok(Cow::Borrowed(roots)),
-            Self::Fingerprint(wanted) => {
-                let authority = shown.iter().find(|shown| Fingerprint::of(shown) == *wanted);
-                let authority = authority.ok_or(CertificateError::UnknownIssuer)?;
-                let mut roots = RootCertStore::empty();
-                roots.add(authority.clone().into_owned())?;
-                Ok(Cow::Owned(roots))
-            }
-        }
+        let authority = match self {
+            Self::Authority(roots) => return Ok(Cow::Borrowed(roots)),
+            Self::Fingerprint(wanted) => shown.iter().find(|shown| Fingerprint::of(shown) == *wanted),
+            Self::Presented => shown.first(),
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.ok_or(CertificateError::UnknownIssuer)?.clone().into_owned())?;
+        Ok(Cow::Owned(roots))
     }
 }
 
