@@ -13,7 +13,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Work with service state", &["dictionary", "queue"]),
     ("Operate a cluster", &["cluster", "node", "partition", "lease", "upgrade", "backup", "recovery"]),
     ("Control access", &["credential", "approval", "audit"]),
-    ("Diagnose problems", &["status", "health", "explain", "config", "doctor"]),
+    ("Diagnose problems", &["status", "health", "explain", "config", "doctor", "debug"]),
     ("Set up a shell", &["completions", "man"]),
 ];
 
@@ -92,6 +92,7 @@ const EXAMPLES: &[&str] = &[
     "outlast explain OL-2010",
     "outlast explain EXIT-CODES",
     "outlast config show --config outlast.toml --origin",
+    "outlast debug bundle --out bundle.tar.gz",
     "outlast doctor --data /var/lib/outlast",
     "outlast completions bash",
     "outlast man /usr/local/share/man/man1",

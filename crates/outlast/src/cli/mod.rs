@@ -17,7 +17,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
-    backup, cluster, completions, config, demo, dev, doctor, entity, events, explain, health, hub, instance,
+    backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub, instance,
     lease, man, node, partition, recovery, schedule, serve, status, upgrade,
 };
 
@@ -182,6 +182,9 @@ pub(crate) enum Command {
     /// Show the effective configuration
     #[command(subcommand)]
     Config(config::Config),
+    /// Collect diagnostics for a bug report
+    #[command(subcommand)]
+    Debug(debug::Diagnostics),
     /// Check the data directory of a stopped node
     Doctor(doctor::Doctor),
     /// Print a shell completion script

@@ -125,6 +125,19 @@ impl Client {
         decode(&request, &body).map_err(|error| after_changes(self.not_the_api(&error.to_string())))
     }
 
+    /// The body at `path`, whatever its format.
+    pub(crate) async fn get(&self, path: &str) -> Result<Bytes, Failed> {
+        if let Some(failed) = &self.setup_error {
+            return Err(failed.clone());
+        }
+        if self.trace != Trace::Off {
+            note(&format!("GET {}{path}", self.server));
+        }
+        let mut request = api::status();
+        request.path = path.to_owned();
+        self.exchange(self.encode(&request)?, false).await
+    }
+
     fn encode<T>(&self, request: &api::Request<T>) -> Result<Request<Full<Bytes>>, Failed> {
         let mut builder =
             Request::builder().method(&request.method).uri(self.server.clone() + &request.target());

@@ -12,6 +12,7 @@ pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod consent;
+pub(crate) mod debug;
 pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod doctor;
@@ -72,6 +73,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Cluster(cluster) => cluster.run(global),
         Command::Explain(explain) => explain.run(global),
         Command::Config(config) => config.run(global),
+        Command::Debug(debug) => ask(debug.run(global)),
         Command::Doctor(doctor) => doctor.run(global),
         Command::Completions(completions) => completions.run(),
         Command::Man(man) => man.run(),
