@@ -23,7 +23,10 @@ pub(crate) async fn run(config: &Config, platform: &Platform) -> Result<Option<T
     let mut failure = None;
     for address in discovery.listen_candidates() {
         match bind(address, "peers.listen").await {
-            Ok(listener) => { discovery.run(&listener).await?; return Ok(Some(listener)); }
+            Ok(listener) => {
+                discovery.run(&listener).await?;
+                return Ok(Some(listener));
+            }
             Err(error) => failure = Some(error),
         }
     }

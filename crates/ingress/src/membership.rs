@@ -342,7 +342,9 @@ impl Admits for Admitting {
                     Ok(node.id)
                 }
                 Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !asks.rejoin => {
-                    Err(refused(format!("{why}; if that node has lost its data, add --rejoin and use a token from `outlast cluster token --rejoin NAME`")))
+                    Err(refused(format!(
+                        "{why}; if that node has lost its data, add --rejoin and use a token from `outlast cluster token --rejoin NAME`"
+                    )))
                 }
                 Ok(Reply::Refused(why)) => Err(refused(why.to_string())),
                 Ok(other) => {

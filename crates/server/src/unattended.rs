@@ -28,7 +28,10 @@ pub async fn run(backup: Arc<BackupService>, stop: impl Future<Output = ()>) {
     if backup.node().config().bootstrap.peers.is_empty() {
         return;
     }
-    let tasks = futures_util::future::join(Box::pin(enable_backup(&backup)), Box::pin(remove_replaced(backup.node())));
+    let tasks = futures_util::future::join(
+        Box::pin(enable_backup(&backup)),
+        Box::pin(remove_replaced(backup.node())),
+    );
     tokio::select! {
         biased;
         () = stop => {}
@@ -61,7 +64,8 @@ async fn enable_backup(backup: &BackupService) {
 
 async fn set_default_backup(backup: &BackupService, url: &str) -> Result<(), BackupError> {
     if backup.node().backups().await?.default.is_none() {
-        let command = backup.prepare_enable("", url, backup.node().config().bootstrap.backup_keep_days).await?;
+        let command =
+            backup.prepare_enable("", url, backup.node().config().bootstrap.backup_keep_days).await?;
         backup.set_backup(command, ACTOR).await?;
     }
     Ok(())
@@ -89,9 +93,11 @@ async fn remove_replaced(node: &Node) {
 async fn remove_if_safe(node: &Node) -> Result<(), Unavailable> {
     let layout = node.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
     // Its queued writes were lost with its data.
-    let is_removable = |old: &&NodeView| layout.absent.is_silent(old.id) && check_removal_safe(&layout, old, true).is_ok();
+    let is_removable =
+        |old: &&NodeView| layout.absent.is_silent(old.id) && check_removal_safe(&layout, old, true).is_ok();
     let Some(old) = replaced(&layout).filter(is_removable) else { return Ok(()) };
-    let reply = node.change_layout(audited(ACTOR, Command::RemoveNode(RemoveNode { node: old.id.0 }))).await?;
+    let reply =
+        node.change_layout(audited(ACTOR, Command::RemoveNode(RemoveNode { node: old.id.0 }))).await?;
     if let Reply::Refused(why) = reply {
         tracing::info!(node = %old.name, %why, "cannot remove a replaced node");
         tokio::time::sleep(RETRY_DELAY_MAX).await;

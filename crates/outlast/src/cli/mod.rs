@@ -17,8 +17,8 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
-    backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub, instance,
-    lease, man, node, partition, recovery, schedule, serve, status, upgrade,
+    backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub,
+    instance, lease, man, node, partition, recovery, schedule, serve, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.

@@ -207,7 +207,8 @@ impl Token {
         let data = directory.find_to_write()?;
         let valid = parse_valid(&valid)?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
-        let made = tokens::make_for(&Files::new(disk, &data), rejoin.as_deref(), valid, clock.wall(), &*entropy);
+        let made =
+            tokens::make_for(&Files::new(disk, &data), rejoin.as_deref(), valid, clock.wall(), &*entropy);
         let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         let token = made.encode();
         let json = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
@@ -215,7 +216,7 @@ impl Token {
         if !global.quiet {
             note("\nkeep the token secret: it lets one node join the cluster. On the new machine, run:");
             let flags = rejoin.map(|name| format!(" --name {name} --rejoin")).unwrap_or_default();
-note(&format!("  outlast serve --join TOKEN --address HOST:4003{flags}"));
+            note(&format!("  outlast serve --join TOKEN --address HOST:4003{flags}"));
             near_only(&made.address).iter().for_each(|line| note(line));
         }
         Ok(Exit::Done)

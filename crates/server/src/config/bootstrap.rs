@@ -50,7 +50,8 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     pub(super) fn read(read: &Read<'_>) -> Self {
-        let mut peers: Vec<_> = read.texts("bootstrap.peers").iter().map(|it| BootstrapPeer::parse(it)).collect();
+        let mut peers: Vec<_> =
+            read.texts("bootstrap.peers").iter().map(|it| BootstrapPeer::parse(it)).collect();
         peers.sort();
         Self {
             peers,
@@ -91,7 +92,8 @@ mod tests {
 
     fn names(peers: &str, secret: &str) -> Result<Vec<String>, String> {
         let loader = Loader::new(Profile::Serve).flag("p", "bootstrap.peers", peers);
-        let loaded = loader.flag("s", "bootstrap.secret_file", secret).load().map_err(|it| it.0[0].detail.clone())?;
+        let loaded =
+            loader.flag("s", "bootstrap.secret_file", secret).load().map_err(|it| it.0[0].detail.clone())?;
         Ok(loaded.config.bootstrap.peers.into_iter().map(|it| it.name).collect())
     }
 

@@ -48,7 +48,11 @@ impl Tracing {
     pub(super) fn read(read: &Read<'_>) -> Self {
         Self {
             endpoint: Some(read.text("tracing.endpoint")).filter(|it| it != "none"),
-            protocol: if read.text("tracing.protocol") == "grpc" { OtlpProtocol::Grpc } else { OtlpProtocol::Http },
+            protocol: if read.text("tracing.protocol") == "grpc" {
+                OtlpProtocol::Grpc
+            } else {
+                OtlpProtocol::Http
+            },
             sample_percent: read.count("tracing.sample_percent"),
             resource: read.texts("tracing.resource"),
             headers: HeaderMap::new(),
@@ -75,7 +79,8 @@ impl Tracing {
     /// The first invalid setting and the reason.
     pub(super) fn complaint(&self) -> Option<(&'static str, String)> {
         if self.endpoint.is_some() && self.url().is_none() {
-            let why = "expected a URL like http://collector:4318; credentials belong in OTEL_EXPORTER_OTLP_HEADERS";
+            let why =
+                "expected a URL like http://collector:4318; credentials belong in OTEL_EXPORTER_OTLP_HEADERS";
             return Some(("tracing.endpoint", why.to_owned()));
         }
         let invalid = self.resource.iter().find(|pair| !pair.contains('='))?;
@@ -149,7 +154,8 @@ impl OtelVariables {
                 value.set_sensitive(true);
                 Some((name.parse::<HeaderName>().ok()?, value))
             };
-            match list.split_terminator(',').map(|it| header(parse_pair(it)?)).collect::<Option<HeaderMap>>() {
+            match list.split_terminator(',').map(|it| header(parse_pair(it)?)).collect::<Option<HeaderMap>>()
+            {
                 Some(headers) => tracing.headers = headers,
                 None => self.ignored.push(name),
             }
@@ -175,7 +181,8 @@ mod tests {
 
     fn load(variables: &str) -> Option<Tracing> {
         let pairs = variables.split(' ').filter_map(|it| it.split_once('='));
-        let loader = Loader::new(Profile::Serve).environment(pairs.map(|(a, b)| (a.to_owned(), b.to_owned())));
+        let loader =
+            Loader::new(Profile::Serve).environment(pairs.map(|(a, b)| (a.to_owned(), b.to_owned())));
         loader.load().ok().map(|it| it.config.tracing)
     }
 

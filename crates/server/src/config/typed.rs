@@ -380,7 +380,7 @@ impl Config {
             });
         }
         let complaints = [self.location.complaint(), self.tracing.complaint(), self.bootstrap.complaint()];
-for (key, detail) in complaints.into_iter().flatten() {
+        for (key, detail) in complaints.into_iter().flatten() {
             problems.push(Problem {
                 code: &codes::CONFIG_VALUE,
                 place: origin(key).to_string(),

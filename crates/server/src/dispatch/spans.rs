@@ -50,7 +50,9 @@ impl HubTracer {
         } else {
             return None;
         };
-        Some(CommandSpan(Box::new(self.with_instance(self.tracer.start(name, parent, Duration::ZERO), instance))))
+        Some(CommandSpan(Box::new(
+            self.with_instance(self.tracer.start(name, parent, Duration::ZERO), instance),
+        )))
     }
 
     /// Records the time that an item waited for a worker.
@@ -68,7 +70,9 @@ impl HubTracer {
     /// Starts the span of a worker's result, if this node delivered the item.
     pub(crate) fn result(&self, token: &Token) -> Option<CommandSpan> {
         let parent = self.lock().remove(&key(token))?;
-        Some(CommandSpan(Box::new(self.with_token(self.tracer.start("outlast.commit", parent, Duration::ZERO), token))))
+        Some(CommandSpan(Box::new(
+            self.with_token(self.tracer.start("outlast.commit", parent, Duration::ZERO), token),
+        )))
     }
 
     fn parent_and_name<'a>(&self, item: &'a Item) -> Option<(Parent, &'a str)> {
@@ -78,7 +82,9 @@ impl HubTracer {
                 let own = turn.trace.as_ref().and_then(|it| it.span_id.as_deref());
                 Some((self.tracer.sample(turn.trace_parent.as_deref()?)?.with_span(own), turn.name.as_str()))
             }
-            Item::Activity(task, _) => Some((self.tracer.sample(&task.trace.as_ref()?.trace_parent)?, task.name.as_str())),
+            Item::Activity(task, _) => {
+                Some((self.tracer.sample(&task.trace.as_ref()?.trace_parent)?, task.name.as_str()))
+            }
             Item::Batch(batch, _) => {
                 let parent = |bytes: &Bytes| self.signal_parent(&HistoryEvent::decode(bytes.clone()).ok()?);
                 Some((batch.operations.iter().find_map(parent)?, batch.entity.name()))

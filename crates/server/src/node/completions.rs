@@ -22,10 +22,10 @@ impl Hub {
         let answering = Answering::begin(self, token);
         let answered = Answered { dispatch: self.dispatch(), token };
         let reply = self.ask_member(self.member(token.partition)?, command, Some(answered)).await;
- if let Some(span) = span {
- span.finish(reply.as_ref());
- }
- let reply = reply?;
+        if let Some(span) = span {
+            span.finish(reply.as_ref());
+        }
+        let reply = reply?;
         answering.spoken();
         counted.count(&reply, self.metrics());
         Ok(reply)

@@ -207,8 +207,8 @@ impl Hub {
             Some(wish) => Box::pin(wish.ask(self, instance, command)).await,
         };
         if let Some(span) = span {
- span.finish(told.as_ref());
- }
+            span.finish(told.as_ref());
+        }
         open.begun.take_if(|_| told != Err(Unavailable::Unknown));
         told
     }

@@ -82,7 +82,8 @@ impl Tracer {
 
     /// The parent for spans of this `traceparent`, if they are recorded. Every node decides alike.
     pub(crate) fn sample(&self, header: &str) -> Option<Parent> {
-        Parent::parse(header).filter(|it| u128::from_be_bytes(it.trace) % 100 < u128::from(self.sample_percent))
+        Parent::parse(header)
+            .filter(|it| u128::from_be_bytes(it.trace) % 100 < u128::from(self.sample_percent))
     }
 
     /// Starts a span that began `elapsed` ago.
@@ -156,7 +157,8 @@ impl Span {
 
 impl Drop for Span {
     fn drop(&mut self) {
-        let error = if self.is_finished { self.error.take() } else { Some("the outcome is unknown".to_owned()) };
+        let error =
+            if self.is_finished { self.error.take() } else { Some("the outcome is unknown".to_owned()) };
         self.tracer.record(SpanData {
             name: self.name,
             parent: self.parent,

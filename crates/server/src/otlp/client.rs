@@ -61,7 +61,13 @@ impl Collector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(REQUEST_TIMEOUT / 2));
-        Some(Self { url, protocol: config.protocol, headers, connector: HttpsConnector::from((tcp, tls)), pool: None })
+        Some(Self {
+            url,
+            protocol: config.protocol,
+            headers,
+            connector: HttpsConnector::from((tcp, tls)),
+            pool: None,
+        })
     }
 
     pub(super) async fn send(&mut self, message: &[u8]) -> Result<(), ExportError> {
@@ -72,7 +78,9 @@ impl Collector {
         };
         let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(&pool, message)).await;
         self.pool = sent.is_ok().then_some(pool);
-        sent.unwrap_or_else(|_| Err(ExportError::Retryable(format!("no response within {REQUEST_TIMEOUT:?}"))))
+        sent.unwrap_or_else(|_| {
+            Err(ExportError::Retryable(format!("no response within {REQUEST_TIMEOUT:?}")))
+        })
     }
 
     fn request(&self, message: &[u8]) -> Request<Full<Bytes>> {
@@ -92,7 +100,8 @@ impl Collector {
 
     async fn exchange(&self, pool: &Pool, message: &[u8]) -> Result<(), ExportError> {
         let response = pool.request(self.request(message)).await;
-        let (head, body) = response.map_err(|error| ExportError::Retryable(with_causes(&error)))?.into_parts();
+        let (head, body) =
+            response.map_err(|error| ExportError::Retryable(with_causes(&error)))?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok();
         let why = format!("the collector responded with HTTP status {}", head.status);
         match head.status.as_u16() {

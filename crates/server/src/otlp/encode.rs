@@ -40,7 +40,8 @@ pub(super) fn request(resource: Resource, spans: &[SpanData], seed: u64) -> Vec<
     let scope = InstrumentationScope { name: "outlast".to_owned(), ..InstrumentationScope::default() };
     let spans = spans.iter().zip(seed / 2 + 1..).map(|(data, id)| span(data, id)).collect();
     let scope_spans = vec![ScopeSpans { scope: Some(scope), spans, ..ScopeSpans::default() }];
-    let resource_spans = vec![ResourceSpans { resource: Some(resource), scope_spans, ..ResourceSpans::default() }];
+    let resource_spans =
+        vec![ResourceSpans { resource: Some(resource), scope_spans, ..ResourceSpans::default() }];
     ExportTraceServiceRequest { resource_spans }.encode_to_vec()
 }
 

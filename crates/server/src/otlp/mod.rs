@@ -31,7 +31,8 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, %variable, "ignoring an invalid or unsupported value");
     }
     let (Some(tracer), Some(collector)) = (node.tracer(), Collector::new(config)) else { return };
-    let mut exporter = Exporter { node: &node, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
+    let mut exporter =
+        Exporter { node: &node, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
     tokio::select! {
         biased;
         () = stop => {}
@@ -104,7 +105,12 @@ impl Exporter<'_> {
         let now = self.node.platform().clock.monotonic();
         if self.warned_at.is_none_or(|at| now >= at + WARN_INTERVAL) {
             self.warned_at = Some(now);
-            tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, why, dropped = self.dropped, "cannot export spans");
+            tracing::warn!(
+                code = codes::TRACES_NOT_EXPORTED.id,
+                why,
+                dropped = self.dropped,
+                "cannot export spans"
+            );
         }
     }
 }

@@ -14,10 +14,21 @@ use crate::client::Client;
 use crate::failed::Failed;
 
 /// Below `/api/v1/`.
-const CLUSTER_ROUTES: [&str; 10] =
-    ["status", "health", "nodes", "hubs", "cluster/plan", "upgrade", "backup", "restores", "recovery", "recoveries"];
+const CLUSTER_ROUTES: [&str; 10] = [
+    "status",
+    "health",
+    "nodes",
+    "hubs",
+    "cluster/plan",
+    "upgrade",
+    "backup",
+    "restores",
+    "recovery",
+    "recoveries",
+];
 /// Below `/api/v1/hubs/HUB/`.
-const HUB_ROUTES: [&str; 6] = ["partitions", "lease", "lease/changes", "limits", "recovery-policy", "events/subscriptions"];
+const HUB_ROUTES: [&str; 6] =
+    ["partitions", "lease", "lease/changes", "limits", "recovery-policy", "events/subscriptions"];
 /// Without a quorum, many requests end only by timing out.
 const CONCURRENT_MAX: usize = 16;
 
@@ -40,7 +51,11 @@ impl Collected {
         let mut requests = Vec::new();
         for hub in &hubs {
             // A dot would let the name climb out of its directory in the archive.
-            let hub = if hub.starts_with('.') { api::percent_encode(hub).replace('.', "%2E") } else { api::percent_encode(hub) };
+            let hub = if hub.starts_with('.') {
+                api::percent_encode(hub).replace('.', "%2E")
+            } else {
+                api::percent_encode(hub)
+            };
             requests.extend(HUB_ROUTES.map(|route| request(&format!("hubs/{hub}/{route}"))));
         }
         if !hubs.is_empty() {
@@ -85,7 +100,8 @@ fn redacted(file: &str, body: &[u8]) -> Result<String, Failed> {
     if file == "metrics.txt" {
         return Ok(String::from_utf8_lossy(body).into_owned());
     }
-    let mut json: Value = serde_json::from_slice(body).map_err(|_| Failed::local("the response is not JSON"))?;
+    let mut json: Value =
+        serde_json::from_slice(body).map_err(|_| Failed::local("the response is not JSON"))?;
     redact::json("", &mut json);
     Ok(format!("{json:#}\n"))
 }

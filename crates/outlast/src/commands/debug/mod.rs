@@ -45,9 +45,13 @@ impl Diagnostics {
         let Self::Bundle(Bundle { out, config }) = self;
         let now = Platform::real().clock.wall();
         let time = rfc3339::since_1970(now);
-        let path = out.unwrap_or_else(|| format!("outlast-debug-{:.15}Z.tar.gz", time.replace(['-', ':'], "")).into());
+        let path = out
+            .unwrap_or_else(|| format!("outlast-debug-{:.15}Z.tar.gz", time.replace(['-', ':'], "")).into());
         if path.exists() {
-            return Err(Failed::usage(format!("{} already exists; choose another file with --out", path.display())));
+            return Err(Failed::usage(format!(
+                "{} already exists; choose another file with --out",
+                path.display()
+            )));
         }
         let mut collected = Collected::from_server(global).await;
         if collected.files.is_empty()
@@ -59,7 +63,8 @@ impl Diagnostics {
             collected.add("settings.txt".to_owned(), settings(&config));
         }
         let Collected { mut files, failures } = collected;
-        let missing: BTreeMap<_, _> = failures.iter().map(|(file, why)| (file, redact::text(why.happened()))).collect();
+        let missing: BTreeMap<_, _> =
+            failures.iter().map(|(file, why)| (file, redact::text(why.happened()))).collect();
         let mut manifest = json!({
             "schema": 1,
             "created_at": time,
@@ -78,7 +83,9 @@ impl Diagnostics {
         }
         manifest["path"] = json!(shown);
         output::print_token(Some(&shown), &manifest, global)?;
-        global.hint("the bundle contains names, addresses and some instance ids; review it before you share it");
+        global.hint(
+            "the bundle contains names, addresses and some instance ids; review it before you share it",
+        );
         Ok(Exit::Done)
     }
 }
@@ -87,7 +94,10 @@ fn settings(file: &Path) -> Result<String, Failed> {
     // The original error may quote a secret.
     let loaded = config::load(config::loader(Profile::Serve, Some(file))?)
         .map_err(|_| Failed::local("the configuration is invalid; run `outlast config show`"))?;
-    let lines = loaded.shown.iter().map(|it| format!("{} = {}  # {}\n", it.key, redact::named(it.key, &it.value), it.origin));
+    let lines = loaded
+        .shown
+        .iter()
+        .map(|it| format!("{} = {}  # {}\n", it.key, redact::named(it.key, &it.value), it.origin));
     Ok(lines.collect())
 }
 

@@ -21,7 +21,8 @@ pub(super) fn json(name: &str, value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(|item| json(name, item)),
         Value::Object(fields) => {
             // A panic message may quote the data that caused it.
-            let is_panic = name == "last_panic" || fields.values().any(|it| it.as_str() == Some(codes::REPLICA_PANICKED.id));
+            let is_panic = name == "last_panic"
+                || fields.values().any(|it| it.as_str() == Some(codes::REPLICA_PANICKED.id));
             for (name, field) in fields {
                 if is_panic && ["message", "description", "detail"].contains(&name.as_str()) {
                     *field = Value::from(REDACTED);

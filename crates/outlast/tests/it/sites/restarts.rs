@@ -54,7 +54,10 @@ fn a_member_keeps_its_site_and_rejoins_under_its_name_after_losing_its_data() {
     let address = old["address"].as_str().expect("an address");
     is_refused(&join(&[], "n2", address), "add --rejoin");
     is_refused(&(join(&[], "n2", address) + " --rejoin"), "this token cannot replace a member");
-    is_refused(&(join(&["--rejoin", "n3"], "n2", address) + " --rejoin"), "only works with `--name n3 --rejoin`");
+    is_refused(
+        &(join(&["--rejoin", "n3"], "n2", address) + " --rejoin"),
+        "only works with `--name n3 --rejoin`",
+    );
     let join = join(&["--rejoin", "n2"], "n2", address);
     is_refused(&format!("{join} --rejoin"), "add --site=north --upgrade-domain=u4");
 

@@ -80,7 +80,12 @@ impl Measure {
     /// One that nobody looks at.
     pub(crate) fn unseen() -> Self {
         let metrics = crate::observe::metrics::Metrics::new("test", Duration::ZERO).hub("default");
-        Self { clock: Arc::new(platform::real::RealClock::new()), metrics, alarm: Arc::default(), tracer: None }
+        Self {
+            clock: Arc::new(platform::real::RealClock::new()),
+            metrics,
+            alarm: Arc::default(),
+            tracer: None,
+        }
     }
 }
 

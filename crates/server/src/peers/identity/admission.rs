@@ -195,12 +195,14 @@ impl Joins {
         let request = timeout(patience, incoming.hear::<Request>(&mut stream)).await;
         let request = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
         let is_node = !request.certificate.is_empty();
-        let admitted = if is_node { self.renew(&request, &nodes) } else { self.admit(request, nodes, JoinCredential::Token).await };
+        let admitted = if is_node {
+            self.renew(&request, &nodes)
+        } else {
+            self.admit(request, nodes, JoinCredential::Token).await
+        };
         let answer = match &admitted {
             Ok((_, answer)) => answer.clone(),
-            Err(refusal) => {
-                Answer::refused(refusal)
-            }
+            Err(refusal) => Answer::refused(refusal),
         };
         let answering = async {
             say(&mut stream, &answer).await?;
@@ -284,14 +286,27 @@ impl Joins {
         }
         let authority = self.authority()?;
         bootstrap::check(&name, &address)?;
-        if credential == JoinCredential::Token { self.bind(secret, public_key.clone(), rejoin.then(|| name.clone())).await?; }
+        if credential == JoinCredential::Token {
+            self.bind(secret, public_key.clone(), rejoin.then(|| name.clone())).await?;
+        }
         // A key from before a CA rotation may be stolen, and must not identify its old node.
         let join = *blake3::Hasher::new()
             .update(authority.certificate_pem().as_bytes())
             .update(&public_key)
             .finalize()
             .as_bytes();
-        let asks = Asks { edition, name, address, fault_domain, upgrade_domain, site, witness, join, rejoin, credential };
+        let asks = Asks {
+            edition,
+            name,
+            address,
+            fault_domain,
+            upgrade_domain,
+            site,
+            witness,
+            join,
+            rejoin,
+            credential,
+        };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
         let certificate = authority.sign(node, &public_key, self.clock.wall());
@@ -301,10 +316,17 @@ impl Joins {
     }
 
     /// Looks at a token and binds it to a key: one at a time, on a thread that may wait for the disk.
-    async fn bind(&self, secret: Vec<u8>, public_key: Vec<u8>, replaces: Option<String>) -> Result<(), Refusal> {
+    async fn bind(
+        &self,
+        secret: Vec<u8>,
+        public_key: Vec<u8>,
+        replaces: Option<String>,
+    ) -> Result<(), Refusal> {
         let _one = self.binding.lock().await;
         let (files, now) = (self.files.clone(), self.clock.wall());
-        let bound = tokio::task::spawn_blocking(move || tokens::use_up(&files, &secret, &public_key, replaces.as_deref(), now));
+        let bound = tokio::task::spawn_blocking(move || {
+            tokens::use_up(&files, &secret, &public_key, replaces.as_deref(), now)
+        });
         bound.await.unwrap_or_else(|error| Err(Refusal::new(&codes::INTERNAL, error.to_string())))
     }
 }

@@ -179,7 +179,11 @@ pub(super) fn request(secret: &[u8], wanted: &Wanted, key: &NewKey) -> Request {
 }
 
 /// Validates the identity that an admitted node was given. The fingerprint is that of its CA.
-pub(super) fn read_answer(wanted: Wanted, key: NewKey, answer: Answer) -> Result<(NodeRecord, NodeCredentials, Fingerprint), Refusal> {
+pub(super) fn read_answer(
+    wanted: Wanted,
+    key: NewKey,
+    answer: Answer,
+) -> Result<(NodeRecord, NodeCredentials, Fingerprint), Refusal> {
     let nonsense = |why: String| Refusal::new(&codes::PEER_NONSENSE, format!("invalid response: {why}"));
     let cluster =
         <[u8; 16]>::try_from(answer.cluster).map_err(|_| nonsense("invalid cluster id".to_owned()))?;

@@ -45,7 +45,10 @@ pub fn check_replacement(old: &NodeView, is_unresponsive: bool, asks: &Asks) -> 
     let text = if !is_unresponsive {
         format!("node {name} is still running; stop it before another takes its place")
     } else if asks.credential == JoinCredential::BootstrapSecret && asks.address != old.address {
-        format!("node {name} has another address, {}; to replace it, use `outlast cluster token --rejoin {name}`", old.address)
+        format!(
+            "node {name} has another address, {}; to replace it, use `outlast cluster token --rejoin {name}`",
+            old.address
+        )
     } else if flags.is_empty() {
         return Ok(());
     } else {

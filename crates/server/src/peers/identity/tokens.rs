@@ -188,7 +188,12 @@ pub fn make_for(
     let fingerprint = files.identity(&kept)?.fingerprint();
     let maker = (kept.cluster, kept.node);
     let token = JoinToken { address: kept.address, fingerprint, maker, secret, expires: now + valid };
-    let stored = Stored { schema: 1, expires: token.expires.as_secs(), used_by: None, replaces: replaces.map(str::to_owned) };
+    let stored = Stored {
+        schema: 1,
+        expires: token.expires.as_secs(),
+        used_by: None,
+        replaces: replaces.map(str::to_owned),
+    };
     store(files, &file_of(&secret), &stored)?;
     Ok(token)
 }
@@ -200,7 +205,13 @@ pub(super) fn end_all(files: &Files) -> Result<(), Refusal> {
 
 /// Binds a token to the key of the node that shows it. The caller lets one in at a time.
 /// `replaces` is the member that the node asks to replace.
-pub(super) fn use_up(files: &Files, secret: &[u8], public_key: &[u8], replaces: Option<&str>, now: Duration) -> Result<(), Refusal> {
+pub(super) fn use_up(
+    files: &Files,
+    secret: &[u8],
+    public_key: &[u8],
+    replaces: Option<&str>,
+    now: Duration,
+) -> Result<(), Refusal> {
     let name = file_of(secret);
     let invalid = |text: &str| Refusal::new(&codes::JOIN_TOKEN_INVALID, text);
     let mut stored = load(files, &name)?.ok_or_else(|| invalid("this node did not issue the token"))?;
@@ -210,7 +221,9 @@ pub(super) fn use_up(files: &Files, secret: &[u8], public_key: &[u8], replaces: 
             return Err(invalid(&format!("this token only works with `--name {allowed} --rejoin`")));
         }
         (None, Some(name)) => {
-            return Err(invalid(&format!("this token cannot replace a member; create one with `outlast cluster token --rejoin {name}`")));
+            return Err(invalid(&format!(
+                "this token cannot replace a member; create one with `outlast cluster token --rejoin {name}`"
+            )));
         }
         _ => {}
     }

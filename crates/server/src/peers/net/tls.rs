@@ -46,7 +46,10 @@ impl TimeProvider for Wall {
 }
 
 /// What the listener does. Whether there was a certificate is asked later: those who join have none.
-pub(in crate::peers) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ServerConfig>, Unusable> {
+pub(in crate::peers) fn listening(
+    identity: &Identity,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<ServerConfig>, Unusable> {
     let provider = Arc::new(ring::default_provider());
     let roots = Arc::new(roots(&identity.ca)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -112,7 +115,11 @@ pub(in crate::peers) fn bootstrapping(clock: Arc<dyn Clock>) -> Result<Arc<Clien
     without_certificate(Trust::Presented, BOOTSTRAP, clock)
 }
 
-fn without_certificate(trust: Trust, protocol: &[u8], clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
+fn without_certificate(
+    trust: Trust,
+    protocol: &[u8],
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<ClientConfig>, Unusable> {
     let provider = Arc::new(ring::default_provider());
     let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))

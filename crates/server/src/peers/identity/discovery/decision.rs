@@ -35,7 +35,10 @@ pub(super) enum Decision {
     Found,
     /// Probe again, to confirm that every peer is empty.
     Confirm,
-    Join { me: usize, members: Vec<usize> },
+    Join {
+        me: usize,
+        members: Vec<usize>,
+    },
     Wait(Refusal),
 }
 
@@ -43,11 +46,16 @@ pub(super) fn decide(config: &Bootstrap, own: &Status, previous: &Round, round: 
     let wait = |why: String| Decision::Wait(Refusal::new(&codes::BOOTSTRAP_WAITING, why));
     let conflict = |why: String| Decision::Wait(Refusal::new(&codes::BOOTSTRAP_CONFLICT, why));
     let name = |at: usize| &config.peers[at].name;
-    let reports: Vec<(usize, &Status)> = round.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().ok()?))).collect();
+    let reports: Vec<(usize, &Status)> =
+        round.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().ok()?))).collect();
     let (empty, members): (Vec<_>, Vec<_>) = reports.into_iter().partition(|(_, it)| it.cluster.is_empty());
     for (at, status) in &empty {
         if let Some((twin, _)) = empty.iter().find(|(other, it)| other != at && it.nonce == status.nonce) {
-            return conflict(format!("the addresses of {} and {} reach the same node", name(*at), name(*twin)));
+            return conflict(format!(
+                "the addresses of {} and {} reach the same node",
+                name(*at),
+                name(*twin)
+            ));
         }
     }
     if let Some(pair) = members.windows(2).find(|pair| pair[0].1.cluster != pair[1].1.cluster) {

@@ -60,23 +60,40 @@ impl Client {
         Ok(self.call(address, None).await?.status)
     }
 
-    pub(super) async fn call(&self, address: &str, join: Option<admission::Request>) -> Result<Reply, Refusal> {
+    pub(super) async fn call(
+        &self,
+        address: &str,
+        join: Option<admission::Request>,
+    ) -> Result<Reply, Refusal> {
         let limit = if join.is_some() { ANSWERED_WITHIN } else { PROBE_TIMEOUT };
-        let reply = timeout(limit, Box::pin(self.exchange(address, join))).await.unwrap_or(Err(HandshakeError::Late));
+        let reply =
+            timeout(limit, Box::pin(self.exchange(address, join))).await.unwrap_or(Err(HandshakeError::Late));
         reply.map_err(|error| match error {
-            HandshakeError::Refused(why) | HandshakeError::RefusedBy(why) => Refusal::new(why.code, format!("{address}: {}", why.text)),
+            HandshakeError::Refused(why) | HandshakeError::RefusedBy(why) => {
+                Refusal::new(why.code, format!("{address}: {}", why.text))
+            }
             other => joining::refusal(address, other),
         })
     }
 
-    async fn exchange(&self, address: &str, join: Option<admission::Request>) -> Result<Reply, HandshakeError> {
+    async fn exchange(
+        &self,
+        address: &str,
+        join: Option<admission::Request>,
+    ) -> Result<Reply, HandshakeError> {
         let stream = self.connector.connect(address).await.map_err(HandshakeError::Broken)?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
         let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
         let proofs = self.secret.proofs(stream.get_ref().1).map_err(HandshakeError::Broken)?;
-        say(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join }).await.map_err(tls::trouble)?;
+        say(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join })
+            .await
+            .map_err(tls::trouble)?;
         let reply: Reply = Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
-        if proofs.server == reply.proof[..] { Ok(reply) } else { Err(HandshakeError::Refused(wrong_secret())) }
+        if proofs.server == reply.proof[..] {
+            Ok(reply)
+        } else {
+            Err(HandshakeError::Refused(wrong_secret()))
+        }
     }
 }
 
@@ -92,14 +109,26 @@ pub(super) struct Authenticated {
 }
 
 impl Authenticated {
-    pub(super) async fn read(mut stream: TlsStream<TcpStream>, secret: Option<&SecretFile>) -> Result<Self, HandshakeError> {
-        let request = timeout(PROBE_TIMEOUT, Incoming::new(GREETING_BYTES_MAX).hear::<Request>(&mut stream)).await;
+    pub(super) async fn read(
+        mut stream: TlsStream<TcpStream>,
+        secret: Option<&SecretFile>,
+    ) -> Result<Self, HandshakeError> {
+        let request =
+            timeout(PROBE_TIMEOUT, Incoming::new(GREETING_BYTES_MAX).hear::<Request>(&mut stream)).await;
         let Request { proof, join } = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
         let proofs = secret.ok_or_else(wrong_secret).and_then(SecretFile::read).and_then(|secret| {
-            secret.proofs(stream.get_ref().1).ok().filter(|it| it.client == proof[..]).ok_or_else(wrong_secret)
+            secret
+                .proofs(stream.get_ref().1)
+                .ok()
+                .filter(|it| it.client == proof[..])
+                .ok_or_else(wrong_secret)
         });
         match proofs {
-            Ok(proofs) => Ok(Self { stream, join, reply: Reply { proof: proofs.server.as_bytes().to_vec(), ..Reply::default() } }),
+            Ok(proofs) => Ok(Self {
+                stream,
+                join,
+                reply: Reply { proof: proofs.server.as_bytes().to_vec(), ..Reply::default() },
+            }),
             Err(why) => {
                 send(&mut stream, &Reply::default()).await?;
                 Err(HandshakeError::Refused(why))

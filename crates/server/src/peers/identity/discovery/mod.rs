@@ -64,13 +64,15 @@ impl<'a> Discovery<'a> {
             }
             return Ok(None);
         }
-        if files.has_data()? || disk.list(&config.node.data_dir.join("tables")).is_ok_and(|it| !it.is_empty()) {
+        if files.has_data()? || disk.list(&config.node.data_dir.join("tables")).is_ok_and(|it| !it.is_empty())
+        {
             let text = "it has data but no cluster identity; to build a cluster around the data of a standalone node, \
                         run `outlast cluster init` with the node's name and address from bootstrap.peers";
             return Err(Refusal::new(&codes::JOIN_DATA_EXISTS, text));
         }
         secret.read()?;
-        let list: Vec<_> = config.bootstrap.peers.iter().map(|it| format!("{}={}", it.name, it.address)).collect();
+        let list: Vec<_> =
+            config.bootstrap.peers.iter().map(|it| format!("{}={}", it.name, it.address)).collect();
         let peer_list = blake3::hash(list.join(",").as_bytes()).to_string();
         let status = watch::Sender::new(Status { nonce: entropy.next_u64(), peer_list, ..Status::default() });
         Ok(Some(Self { config, files, secret, clock, entropy, status }))
@@ -79,7 +81,8 @@ impl<'a> Discovery<'a> {
     /// The addresses to listen on, of which the first that can be bound is used.
     pub fn listen_candidates(&self) -> Vec<SocketAddr> {
         let Config { peers, bootstrap, .. } = self.config;
-        let own = |address: &str| peers.listen_as(peers.advertise.as_deref().unwrap_or(address)).first().copied();
+        let own =
+            |address: &str| peers.listen_as(peers.advertise.as_deref().unwrap_or(address)).first().copied();
         bootstrap.peers.iter().filter_map(|it| own(&it.address)).collect()
     }
 
@@ -91,7 +94,8 @@ impl<'a> Discovery<'a> {
             record = Box::pin(self.found_or_join()) => record?,
             never = listener::serve(socket, acceptor, self.secret.clone(), self.status.subscribe()) => match never {},
         };
-        let what = if record.node == bootstrap::FIRST { "created a new cluster" } else { "joined the cluster" };
+        let what =
+            if record.node == bootstrap::FIRST { "created a new cluster" } else { "joined the cluster" };
         tracing::info!(cluster = %record.cluster, node = record.node.0, name = %record.name, "{what}");
         Ok(())
     }
@@ -137,14 +141,22 @@ impl<'a> Discovery<'a> {
 
     fn found(&self, me: &BootstrapPeer) -> Result<NodeRecord, Refusal> {
         if self.config.node.witness {
-            let text = format!("{} creates the cluster, so it cannot be a witness; give the witness a name that sorts later", me.name);
+            let text = format!(
+                "{} creates the cluster, so it cannot be a witness; give the witness a name that sorts later",
+                me.name
+            );
             return Err(Refusal::new(&codes::BOOTSTRAP_CONFLICT, text));
         }
         bootstrap::found(&self.files, &me.name, &me.address, self.clock.wall(), &*self.entropy)
     }
 
     /// Asks each member in turn. The outer error is local and fatal; the inner one is worth a retry.
-    async fn join(&self, client: &Client, me: &BootstrapPeer, members: &[usize]) -> Result<Result<NodeRecord, Refusal>, Refusal> {
+    async fn join(
+        &self,
+        client: &Client,
+        me: &BootstrapPeer,
+        members: &[usize],
+    ) -> Result<Result<NodeRecord, Refusal>, Refusal> {
         let Config { location, node, bootstrap, .. } = self.config;
         let wanted = Wanted {
             name: me.name.clone(),

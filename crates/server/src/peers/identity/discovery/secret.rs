@@ -36,12 +36,17 @@ impl SecretFile {
             let mut bytes = vec![0_u8; usize::try_from(file.len()?.min(FILE_BYTES_MAX)).unwrap_or(0)];
             file.read_at(&mut bytes, 0)?;
             if bytes.trim_ascii().len() < SECRET_BYTES_MIN {
-                return Err(io::Error::other(format!("the secret must have at least {SECRET_BYTES_MIN} characters")));
+                return Err(io::Error::other(format!(
+                    "the secret must have at least {SECRET_BYTES_MIN} characters"
+                )));
             }
             Ok(Secret(blake3::derive_key("outlast bootstrap secret 1", bytes.trim_ascii())))
         };
         read().map_err(|why| {
-            Refusal::new(&codes::BOOTSTRAP_SECRET, format!("cannot use bootstrap.secret_file {}: {why}", self.path.display()))
+            Refusal::new(
+                &codes::BOOTSTRAP_SECRET,
+                format!("cannot use bootstrap.secret_file {}: {why}", self.path.display()),
+            )
         })
     }
 }
@@ -57,7 +62,11 @@ pub(super) struct Proofs {
 impl Secret {
     pub(super) fn proofs<D>(&self, connection: &ConnectionCommon<D>) -> io::Result<Proofs> {
         let proof = |role: &str| {
-            let exported = connection.export_keying_material([0_u8; 32], b"EXPORTER-outlast-bootstrap", Some(role.as_bytes()));
+            let exported = connection.export_keying_material(
+                [0_u8; 32],
+                b"EXPORTER-outlast-bootstrap",
+                Some(role.as_bytes()),
+            );
             exported.map(|bytes| blake3::keyed_hash(&self.0, &bytes)).map_err(io::Error::other)
         };
         Ok(Proofs { client: proof("client")?, server: proof("server")? })

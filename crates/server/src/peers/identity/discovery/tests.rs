@@ -9,7 +9,8 @@ use crate::observe::codes;
 use crate::peers::Refusal;
 
 fn config() -> Bootstrap {
-    let peers = ["a", "b", "c"].map(|name| BootstrapPeer { name: name.to_owned(), address: format!("{name}:1") });
+    let peers =
+        ["a", "b", "c"].map(|name| BootstrapPeer { name: name.to_owned(), address: format!("{name}:1") });
     Bootstrap { peers: peers.into(), secret_file: None, create: true, backup: None, backup_keep_days: 7 }
 }
 
@@ -23,7 +24,12 @@ fn member(cluster: &str) -> Status {
 
 #[test]
 fn only_the_first_of_all_empty_peers_founds() {
-    let waits = |config: &Bootstrap, own, round: Round, why: &str| match decide(config, &empty(own), &round, &round) {
+    let waits = |config: &Bootstrap, own, round: Round, why: &str| match decide(
+        config,
+        &empty(own),
+        &round,
+        &round,
+    ) {
         Decision::Wait(refusal) => assert!(refusal.to_string().contains(why), "{refusal}"),
         other => panic!("{why}: {other:?}"),
     };
@@ -38,7 +44,12 @@ fn only_the_first_of_all_empty_peers_founds() {
     waits(&config(), 1, with(Err(Refusal::new(&codes::BOOTSTRAP_SECRET, ""))), "OL-5061");
     waits(&config(), 1, with(Ok(empty(2))), "the same node");
     waits(&config(), 1, with(Ok(Status { is_joining: true, ..empty(3) })), "c is joining");
-    waits(&config(), 1, with(Ok(Status { peer_list: "x".to_owned(), ..empty(3) })), "different bootstrap.peers");
+    waits(
+        &config(),
+        1,
+        with(Ok(Status { peer_list: "x".to_owned(), ..empty(3) })),
+        "different bootstrap.peers",
+    );
     waits(&config(), 1, vec![Ok(empty(1)), Ok(member("x")), Ok(member("y"))], "different clusters");
     let round = vec![Ok(empty(1)), Err(down), Ok(member("x"))];
     assert_eq!(decide(&config(), &empty(1), &round, &round), Decision::Join { me: 0, members: vec![2] });
