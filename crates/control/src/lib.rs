@@ -7,6 +7,7 @@
 //! - [`repair`]: replaces replicas that are corrupt or do not fit on the disk
 //! - [`placer`]: moves replicas between nodes; active on the catalog leader only
 //! - [`rollback`], [`edition`], [`replicas`]: the rules that the machines apply
+//! - [`upgrade`]: rolling upgrades of services and of Outlast
 //! - [`stop_check`]: whether nodes can stop without breaking a quorum
 //! - [`layout`]: the catalog's contents as a node has read them
 
@@ -22,6 +23,7 @@ pub mod rollback;
 pub mod stop_check;
 #[cfg(test)]
 mod tests;
+pub mod upgrade;
 
 pub use layout::Layout;
 pub use protocol::{Action, Event, LocalState};

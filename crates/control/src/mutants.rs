@@ -1,7 +1,12 @@
 //! Seeded bugs that the simulator must find. Each sits at the line it breaks, behind `active("its-name")`.
 
 /// The seeded bugs of the controllers.
-pub const ALL: &[&str] = &["given-up-beside-a-halted-replica", "replicas-wait-for-the-catalog"];
+pub const ALL: &[&str] = &[
+    "upgrade-trusts-an-old-check",
+    "upgrade-finalizes-itself",
+    "given-up-beside-a-halted-replica",
+    "replicas-wait-for-the-catalog",
+];
 
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };

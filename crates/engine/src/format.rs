@@ -107,6 +107,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::LINK => is::<crate::catalog::backup::LinkRow>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
+        catalog::UPGRADE => is::<crate::catalog::upgrade::Upgrade>(value),
         catalog::RECOVERY => is::<crate::catalog::recovery::RecoveryJob>(value),
         catalog::REQUEST => reply(value),
         catalog::REQUEST_AGE => is::<catalog::RequestAgeRow>(value),

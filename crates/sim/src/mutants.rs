@@ -175,6 +175,8 @@ const ELSEWHERE: &[&str] = &[
     "stale-process-commits",
     "conflict-keeps-earlier-writes",
     "queue-head-unchecked",
+    "upgrade-trusts-an-old-check",
+    "upgrade-finalizes-itself",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "same-heir-asked-for-ever",

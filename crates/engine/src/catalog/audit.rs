@@ -32,7 +32,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175, 150, 151"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs edition 3.
@@ -292,6 +292,10 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
             let fits = !reason.is_empty() && reason.len() <= TEXT_BYTES_MAX;
             fits.then(|| ("break-lock".to_owned(), "cluster".to_owned(), reason.clone()))
         }
+        Command::BeginUpgrade(command) => Some(command.audit_text()),
+        Command::UpdateUpgrade(it) => {
+            Some(("update-upgrade".to_owned(), it.id.to_string(), it.summary.clone()))
+        }
         Command::SetBackup(command) => Some(command.audit_text()),
         Command::ChangeLink(command) => command.audit_text(),
         Command::BeginRestore(job) => Some(job.audit_text()),
@@ -310,6 +314,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         | Command::RaiseFences(_)
         | Command::NoteSeedSet(_)
         | Command::NoteWorker(_)
+        | Command::RaiseUnlessHeld(_)
         | Command::RaiseEdition(_)
         | Command::ApplyPlan(_)
         | Command::RecordUnknownWrites(_) => None,

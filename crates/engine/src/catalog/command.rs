@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152"
     )]
     pub command: Option<Command>,
 }
@@ -99,6 +99,15 @@ pub enum Command {
     /// All nodes know a later edition.
     #[prost(message, tag = "40")]
     RaiseEdition(RaiseEdition),
+    /// Records a rolling upgrade.
+    #[prost(message, tag = "150")]
+    BeginUpgrade(Box<super::upgrade::BeginUpgrade>),
+    /// Advances a rolling upgrade.
+    #[prost(message, tag = "151")]
+    UpdateUpgrade(Box<super::upgrade::UpdateUpgrade>),
+    /// Raises the cluster version unless it is held.
+    #[prost(message, tag = "152")]
+    RaiseUnlessHeld(super::upgrade::RaiseUnlessHeld),
     /// Several changes as one.
     #[prost(message, tag = "41")]
     ApplyPlan(ApplyPlan),

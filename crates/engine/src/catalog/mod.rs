@@ -28,6 +28,7 @@ mod requests;
 pub(crate) mod rows;
 pub mod services;
 mod settings;
+pub mod upgrade;
 
 use crate::catalog::rows::{CatalogRow, HubRow, hub_key, meta_key};
 use crate::id::{HubId, LogId};
@@ -207,6 +208,9 @@ impl State<'_> {
             // Has an effect only inside `Audited`, which writes the audit event.
             Command::RecordAuditEvent(_) => Ok(Reply::Noted),
             Command::RaiseEdition(command) => self.raise_edition(command),
+            Command::RaiseUnlessHeld(command) => self.raise_unless_held(command),
+            Command::BeginUpgrade(command) => self.begin_upgrade(command),
+            Command::UpdateUpgrade(command) => self.update_upgrade(command),
             Command::ApplyPlan(plan) => self.apply_plan(plan),
             Command::SetClusterSettings(command) => Ok(self.set_charter(*command)),
             Command::BreakLock(_) => Ok(self.break_lock()),

@@ -66,6 +66,9 @@ pub struct ClusterSettings {
     /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
     #[prost(uint64, tag = "7")]
     pub backup_generation: u64,
+    /// Counts changes of rolling upgrades. Nodes read them when it moves.
+    #[prost(uint64, tag = "150")]
+    pub upgrades_version: u64,
     /// Counts changes of recovery jobs. Nodes read the jobs when it moves.
     #[prost(uint64, tag = "100")]
     pub recovery_version: u64,
@@ -133,6 +136,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) | Command::ChangeLink(_) => BACKUP_SINCE,
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::RegisterNode(RegisterNode { replaces: 1.., .. }) => REJOIN_SINCE,
+        Command::BeginUpgrade(_) | Command::UpdateUpgrade(_) => super::upgrade::UPGRADES_SINCE,
         Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
         Command::MoveLease(command) if command.reason != 0 => FOLLOW_WORKERS_SINCE,
         Command::CreateHub(command) if !command.app.is_empty() => FOLLOW_WORKERS_SINCE,
@@ -177,6 +181,8 @@ fn since_carried_out(command: &Command) -> u32 {
         | Command::CreateCredential(_)
         | Command::RemoveCredential(_)
         | Command::RecordAuditEvent(_)
+        // Proposed only while all nodes support it, but before the edition says so.
+        | Command::RaiseUnlessHeld(_)
         | Command::RaiseEdition(_) => 1,
         Command::Audited(audited) => audited.command.as_ref().map_or(1, since),
     }

@@ -138,6 +138,7 @@ impl Partition {
             Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
             Query::Purges { id, limit } => self.purges(id.as_deref(), *limit)?,
+            Query::Upgrades => QueryResult::Upgrades(self.see(catalog::upgrade::upgrades)?),
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
             Query::Services => QueryResult::Services(self.see(catalog::services::services)?),
             Query::Recoveries => QueryResult::Recoveries(self.see(catalog::recovery::recoveries)?),

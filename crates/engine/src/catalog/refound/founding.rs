@@ -59,6 +59,7 @@ pub fn found(rows: &mut WorkingSet, plan: &Refounding<'_>) -> Result<(), Needs> 
                 state.place_on_survivors((HubId(hub.number), partition), plan)?;
             }
         }
+        state.pause_upgrades()?;
         state.count_placements()?;
         // The lost catalog may have used them up.
         for approval in state.all_rows::<Approval>(rows::APPROVAL)? {

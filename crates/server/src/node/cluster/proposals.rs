@@ -4,6 +4,7 @@ use control::placer::move_command;
 use control::repair::RepairEvent;
 use control::{Event, Layout};
 use engine::catalog::placement::Move;
+use engine::catalog::upgrade::{RaiseUnlessHeld, UPGRADES_SINCE};
 use engine::catalog::{Command, PlaceReplicas, RaiseEdition, Reply};
 use storage::GroupKey;
 
@@ -46,13 +47,24 @@ impl Node {
         }
     }
 
+    async fn raise_unless_held(&self, raise: RaiseEdition) -> bool {
+        let Ok((None, checked)) = self.upgrade_holder().await else { return false };
+        // A raise to an older version means that some nodes lack the command.
+        raise.to < UPGRADES_SINCE
+            || matches!(
+                self.change_layout(Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked })).await,
+                Ok(Reply::Noted)
+            )
+    }
+
     pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
         // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
         // because the raise cannot be undone.
         let is_new = self.charter().await.is_ok_and(|settings| settings.edition() == 1);
-        if !is_new && self.upgrade_holder().await != Ok(None) {
+        if !is_new && !Box::pin(self.raise_unless_held(raise.clone())).await {
             return;
         }
+        // Also after a conditional raise, which a node skips if it was downgraded at that very moment.
         let edition = raise.to;
         if matches!(self.change_layout(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
             tracing::info!(edition, "raised the cluster version: all nodes support it");

@@ -1,19 +1,20 @@
 //! Delays the automatic rise of the cluster version, so that nodes can still return to the previous release.
 //!
 //! A hold has to work while older nodes run, and they would skip a new command. It is therefore an ordinary audit
-//! event, and the catalog leader reads the audit log just before it raises the version.
+//! event. The catalog leader reads the audit log before it proposes the raise, and the catalog checks the later events.
 
 use std::time::Duration;
 
 use api::UpgradeStatus;
+use engine::catalog::upgrade::{HOLD_VERB as HOLD, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{AuditEventView, EDITION, Outcome};
 
 use crate::node::access::deed;
+use crate::node::hub::mismatch;
 use crate::node::{HubError, Node};
-use crate::partition::messages::Unavailable;
+use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// Audit verbs. They are stored and read by later releases, so they never change.
-const HOLD: &str = "hold-upgrade";
+/// An audit verb. It is stored and read by later releases, so it never changes.
 const FINALIZE: &str = "finalize-upgrade";
 const PAGE: usize = 500;
 /// How long `finalize` waits for the catalog leader to raise the version.
@@ -33,8 +34,20 @@ fn this_version() -> String {
 }
 
 impl Node {
-    /// Who holds the cluster version, if anyone does.
-    pub(super) async fn upgrade_holder(&self) -> Result<Option<String>, Unavailable> {
+    /// Current and recent rolling upgrades, oldest first.
+    pub async fn upgrades(&self) -> Result<Vec<Upgrade>, Unavailable> {
+        if !self.has_edition(UPGRADES_SINCE).await? {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Query::Upgrades).await? {
+            QueryResult::Upgrades(upgrades) => Ok(upgrades),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Who holds the cluster version, if anyone does, and the last audit event that was checked.
+    pub(super) async fn upgrade_holder(&self) -> Result<(Option<String>, u64), Unavailable> {
+        let rolling = self.upgrades().await?.into_iter().find(Upgrade::holds_version).map(|it| it.id);
         let mut cursor = self.hold_cursor.lock().await;
         loop {
             let page = self.deeds(cursor.after, PAGE).await?;
@@ -49,16 +62,17 @@ impl Node {
                 break;
             }
         }
-        Ok(match &cursor.last {
+        let holder = match &cursor.last {
             Some(event) if event.verb == HOLD => Some(event.by.clone()),
             Some(event) if event.on == this_version() => None,
             Some(_) | None => self.config().upgrade.hold.then(|| "the setting upgrade.hold".to_owned()),
-        })
+        };
+        Ok((rolling.map(|id| format!("upgrade {id}")).or(holder), cursor.after))
     }
 
     /// The cluster version and whatever keeps it from rising.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Unavailable> {
-        let held_by = self.upgrade_holder().await?;
+        let (held_by, _) = self.upgrade_holder().await?;
         let layout = self.layout().await?;
         let (version, reported) = (layout.charter.edition(), self.hearing.editions());
         let others = layout
@@ -68,7 +82,14 @@ impl Node {
         let behind =
             others.filter(|node| reported.get(&node.id).is_none_or(|supported| *supported < EDITION));
         let waiting_for = behind.map(|node| node.name.clone()).collect();
-        Ok(UpgradeStatus { schema: api::SCHEMA, version, supported: EDITION, held_by, waiting_for })
+        Ok(UpgradeStatus {
+            schema: api::SCHEMA,
+            version,
+            supported: EDITION,
+            held_by,
+            waiting_for,
+            ..UpgradeStatus::default()
+        })
     }
 
     /// Holds the cluster version until [`Self::finalize_upgrade`].

@@ -199,6 +199,8 @@ pub enum Query {
     Maintenance,
     /// The catalog's default backup and restores. From edition 5 on.
     Backups,
+    /// The catalog's rolling upgrades. From edition 5 on.
+    Upgrades,
     /// The catalog's recoveries. From edition 5 on.
     Recoveries,
     /// The catalog's hosted services. From edition 5 on.
@@ -314,6 +316,8 @@ pub enum QueryResult {
     Backups(Box<catalog::backup::Backups>),
     /// To [`Query::Services`].
     Services(Vec<catalog::services::Service>),
+    /// To [`Query::Upgrades`].
+    Upgrades(Vec<catalog::upgrade::Upgrade>),
     /// To [`Query::Recoveries`].
     Recoveries(Vec<catalog::recovery::RecoveryJob>),
     /// To [`Query::Relations`].

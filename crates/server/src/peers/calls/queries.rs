@@ -23,7 +23,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -107,6 +107,8 @@ enum Kind {
     Backups(()),
     #[prost(message, tag = "75")]
     Purges(Purges),
+    #[prost(message, tag = "150")]
+    Upgrades(()),
     #[prost(message, tag = "100")]
     Recoveries(()),
     #[prost(message, tag = "140")]
@@ -293,6 +295,7 @@ fn wire(question: &Query) -> Kind {
         Query::Purges { id, limit } => Kind::Purges(Purges { id: id.clone(), limit: *limit }),
         Query::Backups => Kind::Backups(()),
         Query::Services => Kind::Services(()),
+        Query::Upgrades => Kind::Upgrades(()),
         Query::Recoveries => Kind::Recoveries(()),
         Query::Relations(cursor) => Kind::Relations(cursor.clone()),
         Query::Cursors => Kind::Cursors(()),
@@ -361,6 +364,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Purges(Purges { id, limit }) => Query::Purges { id, limit },
         Kind::Backups(()) => Query::Backups,
         Kind::Services(()) => Query::Services,
+        Kind::Upgrades(()) => Query::Upgrades,
         Kind::Recoveries(()) => Query::Recoveries,
         Kind::Relations(cursor) => Query::Relations(cursor),
         Kind::Cursors(()) => Query::Cursors,

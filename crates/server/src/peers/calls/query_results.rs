@@ -32,7 +32,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -119,6 +119,8 @@ enum Kind {
     Backups(Box<Backups>),
     #[prost(message, tag = "75")]
     Purges(List<PurgeRecord>),
+    #[prost(message, tag = "150")]
+    Upgrades(List<engine::catalog::upgrade::Upgrade>),
     #[prost(message, tag = "100")]
     Recoveries(List<RecoveryJob>),
     #[prost(message, tag = "140")]
@@ -215,6 +217,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Purges(records)) => Kind::Purges(List { items: records.clone() }),
         Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
         Ok(QueryResult::Services(items)) => Kind::Services(List { items: items.clone() }),
+        Ok(QueryResult::Upgrades(items)) => Kind::Upgrades(List { items: items.clone() }),
         Ok(QueryResult::Recoveries(items)) => Kind::Recoveries(List { items: items.clone() }),
         Ok(QueryResult::Relations(page)) => Kind::Relations(page.clone()),
         Ok(QueryResult::Cursors(items)) => Kind::Cursors(List { items: items.clone() }),
@@ -277,6 +280,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Purges(records) => QueryResult::Purges(records.items),
         Kind::Backups(backups) => QueryResult::Backups(backups),
         Kind::Services(list) => QueryResult::Services(list.items),
+        Kind::Upgrades(list) => QueryResult::Upgrades(list.items),
         Kind::Recoveries(list) => QueryResult::Recoveries(list.items),
         Kind::Relations(page) => QueryResult::Relations(page),
         Kind::Cursors(list) => QueryResult::Cursors(list.items),

@@ -112,6 +112,7 @@ fn hub() -> HubView {
 
 const CHARTER: ClusterSettings = ClusterSettings {
     backup_generation: 3,
+    upgrades_version: 6,
     recovery_version: 4,
     services_version: 5,
     agreed: 2,
@@ -251,6 +252,7 @@ fn questions() -> Vec<Query> {
         Query::Search { search: Box::default(), after: Some(instance("a")), limit: Some(7) },
         Query::Purges { id: Some("a".to_owned()), limit: 7 },
         Query::Backups,
+        Query::Upgrades,
         Query::Recoveries,
         Query::Services,
         Query::Relations(vec![8, 1].into()),
@@ -392,6 +394,7 @@ fn answers() -> Vec<QueryResult> {
         }),
         QueryResult::Purges(vec![PurgeRecord { index: 7, ..Default::default() }]),
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
+        QueryResult::Upgrades(vec![Default::default()]),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
         QueryResult::Services(vec![Default::default()]),
         QueryResult::Relations(FactsPage { facts: vec![Default::default()], next: Some(vec![2].into()) }),
@@ -474,6 +477,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Maintenance => 29,
         Query::Backups => 30,
         Query::Purges { .. } => 31,
+        Query::Upgrades => 39,
         Query::Recoveries => 32,
         Query::Services => 37,
         Query::Relations(_) => 36,
@@ -518,6 +522,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Maintenance(_) => 27,
         QueryResult::Backups(_) => 28,
         QueryResult::Purges(_) => 29,
+        QueryResult::Upgrades(_) => 37,
         QueryResult::Recoveries(_) => 30,
         QueryResult::Services(_) => 35,
         QueryResult::Relations(_) => 34,
@@ -535,7 +540,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 39);
+    assert_no_gap(questions().iter().map(variant_of_question), 40);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -543,7 +548,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 37);
+    assert_no_gap(answers().iter().map(variant_of_answer), 38);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));
