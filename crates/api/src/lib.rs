@@ -35,6 +35,7 @@ mod recoveries;
 mod recovery;
 mod schedules;
 mod search;
+mod services;
 mod session;
 mod shell;
 mod singletons;
@@ -62,6 +63,7 @@ pub use recoveries::*;
 pub use recovery::*;
 pub use schedules::*;
 pub use search::*;
+pub use services::*;
 pub use session::*;
 pub use shell::shell_word;
 pub use singletons::*;
@@ -93,6 +95,7 @@ pub fn operations() -> Vec<Operation> {
         recovery::operations(),
         schedules::operations(),
         search::operations(),
+services::operations(),
         session::operations(),
         singletons::operations(),
         specification::operations(),

@@ -9,7 +9,7 @@ use crate::client::operations;
 use crate::json::{whole_number, wire_names};
 use crate::{
     BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
-    NodeCapacity,
+    NodeCapacity, ServiceSpec,
 };
 
 operations! {
@@ -32,6 +32,9 @@ pub struct Specification {
     pub hubs: BTreeMap<String, HubSpec>,
     /// Nodes by name.
     pub nodes: BTreeMap<String, NodeSpec>,
+/// Hosted services by name. They also require the deployer role.
+#[serde(skip_serializing_if = "BTreeMap::is_empty")]
+pub services: BTreeMap<String, ServiceSpec>,
     /// Backup location of new task hubs, and of those that were never configured.
     /// Changing it also requires the recovery-admin role.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -164,9 +167,9 @@ pub struct ChangePlan {
 pub struct PlannedChange {
     /// `create-hub`, `delete-hub`, `undelete-hub`, `set-lease-policy`, `set-placement`, `set-replication`,
     /// `drain-node`, `resume-node`, `set-capacity`, `enable-backup`, `disable-backup` or `set-charter`
-    /// (cluster settings).
+    /// (cluster settings); or `create-service`, `update-service`, `delete-service` or `undelete-service`.
     pub verb: String,
-    /// Name of the task hub or node, or `cluster`.
+    /// Name of the task hub, node or service, or `cluster`.
     pub on: String,
     /// The new values.
     pub detail: String,

@@ -12,6 +12,7 @@ pub mod doctor;
 pub mod events;
 pub mod health;
 pub mod hex;
+pub mod hosting;
 #[cfg(test)]
 mod layering_tests;
 pub mod lists;

@@ -531,6 +531,48 @@ pub const SETTINGS: &[Setting] = &[
         "Do not raise the cluster version until `outlast upgrade finalize`, so that the previous release can still run. In a cluster, set it on every node or use `outlast upgrade hold`.",
     ),
     setting(
+        "hosting.enabled",
+        Kind::Flag,
+        "false",
+        "Lets deployers run programs on this node as hosted services. It requires `hosting.user` and `security.trust_loopback` off, or `hosting.allow_same_user`.",
+    ),
+    setting(
+        "hosting.user",
+        Kind::Text,
+        "none",
+        "The user that services run as: a name in /etc/passwd, or `UID:GID`. The node must run as root to switch to it.",
+    ),
+    setting(
+        "hosting.allow_same_user",
+        Kind::Flag,
+        "false",
+        "Allows hosting under the node's own user and with trusted loopback. Services can then read all data and keys, so use it only for development.",
+    ),
+    setting(
+        "hosting.directory",
+        Kind::Path,
+        "none",
+        "Where artifacts are installed; one directory per node, writable only by the node. `none` means `services` in the data directory, which `hosting.user` cannot read.",
+    ),
+    setting(
+        "hosting.hostname",
+        Kind::Text,
+        "none",
+        "The host in the addresses of instances, and the name under which they reach this node over TLS. `none` means the host of the peer address.",
+    ),
+    setting(
+        "hosting.ca",
+        Kind::Path,
+        "none",
+        "The CA certificate of `tls.certificate`, which services receive as `OUTLAST_CA`. `none` means the cluster's CA.",
+    ),
+    setting(
+        "hosting.replace_after",
+        span(SECOND, 24 * HOUR),
+        "30s",
+        "How long a node may be unresponsive before its service instances start elsewhere. The catalog leader's value applies.",
+    ),
+    setting(
         "backup.credentials_file",
         Kind::Path,
         "none",

@@ -49,6 +49,8 @@ pub struct Config {
     pub serving: Serving,
     /// `[placement]`
     pub placement: Placement,
+/// `[hosting]`
+pub hosting: super::Hosting,
     /// `[hubs]`
     pub hubs: Hubs,
     /// `[log]`
@@ -306,6 +308,7 @@ impl Config {
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
+hosting: super::Hosting::read(&read),
             upgrade: Upgrade { hold: read.flag("upgrade.hold") },
             events: Events {
                 hubs: read.texts("events.hubs"),
@@ -358,6 +361,7 @@ impl Config {
             ("http.listen", &self.http.listen),
         ];
         let mut problems = self.guarded.check(self.tls.as_ref(), &origin);
+problems.extend(self.hosting.check(self, &origin));
         for (key, addresses) in listens {
             for address in addresses.iter().filter(|address| !self.insecure && self.is_exposed(address)) {
                 problems.push(Problem {
@@ -482,7 +486,7 @@ impl Read<'_> {
     }
 
     /// An optional string, empty if unset.
-    fn place(&self, key: &'static str) -> String {
+    pub(super) fn place(&self, key: &'static str) -> String {
         Some(self.text(key)).filter(|text| text != "none").unwrap_or_default()
     }
 

@@ -10,6 +10,7 @@
 mod availability;
 mod backup;
 mod diagnosis;
+mod hosting;
 mod offline;
 mod peers;
 mod recovery;
@@ -24,6 +25,7 @@ mod work;
 pub use availability::*;
 pub use backup::*;
 pub use diagnosis::*;
+pub use hosting::*;
 pub use offline::*;
 pub use peers::*;
 pub use recovery::*;
@@ -96,6 +98,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         RECOVERY_CODES,
         OFFLINE_CODES,
         DIAGNOSIS_CODES,
+HOSTING_CODES,
         STATEFUL_CODES,
         TOPIC_CODES,
         STORAGE_CODES,

@@ -9,6 +9,7 @@
 mod backup;
 mod certificates;
 mod exposition;
+mod hosting;
 mod hub;
 mod lease;
 mod reference;
@@ -25,6 +26,7 @@ use prometheus_client::registry::Registry;
 pub use backup::{BackupMetrics, BackupReporter};
 pub use certificates::{Certificate, CertificateMetrics};
 pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
+pub use hosting::HostingMetrics;
 pub use hub::HubMetrics;
 pub use lease::{LeaseMetrics, LeaseSeen};
 pub use reference::reference_page;
@@ -59,6 +61,8 @@ pub struct Metrics {
     pub certificates: CertificateMetrics,
     /// Backups of the partitions that this node leads.
     pub backups: BackupMetrics,
+/// This node's service instances.
+pub hosting: HostingMetrics,
 }
 
 /// Metrics of the WAL and of all partitions' tables.
@@ -200,8 +204,10 @@ impl Metrics {
         register.certificates(&certificates);
         let backups = BackupMetrics::default();
         register.backups(&backups);
+let hosting = HostingMetrics::default();
+register.hosting(&hosting);
         let (registry, described) = register.finish();
-        Self { registry, described, hubs, log, partitions, requests, leases, certificates, backups }
+        Self { registry, described, hubs, log, partitions, requests, leases, certificates, backups, hosting }
     }
 
     /// The handles of one task hub.
