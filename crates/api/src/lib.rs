@@ -95,7 +95,7 @@ pub fn operations() -> Vec<Operation> {
         recovery::operations(),
         schedules::operations(),
         search::operations(),
-services::operations(),
+        services::operations(),
         session::operations(),
         singletons::operations(),
         specification::operations(),

@@ -32,9 +32,9 @@ pub struct Specification {
     pub hubs: BTreeMap<String, HubSpec>,
     /// Nodes by name.
     pub nodes: BTreeMap<String, NodeSpec>,
-/// Hosted services by name. They also require the deployer role.
-#[serde(skip_serializing_if = "BTreeMap::is_empty")]
-pub services: BTreeMap<String, ServiceSpec>,
+    /// Hosted services by name. They also require the deployer role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, ServiceSpec>,
     /// Backup location of new task hubs, and of those that were never configured.
     /// Changing it also requires the recovery-admin role.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -58,9 +58,9 @@ pub struct CatalogSnapshot {
     /// The change lock and the approval rule.
     #[prost(message, required, tag = "8")]
     pub settings: engine::catalog::SetClusterSettings,
-/// The commands that import the current version of each hosted service.
-#[prost(message, repeated, tag = "140")]
-pub services: Vec<engine::catalog::services::ChangeService>,
+    /// The commands that import the current version of each hosted service.
+    #[prost(message, repeated, tag = "140")]
+    pub services: Vec<engine::catalog::services::ChangeService>,
 }
 
 /// A hub in a [`CatalogSnapshot`].

@@ -104,6 +104,8 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "entity" => pages::entities::show(ctx).await?,
         "collections" => pages::collections::list(ctx).await?,
         "collection" => pages::collections::show(ctx).await?,
+        "services" => pages::services::list(ctx).await?,
+        "service" => pages::services::page(ctx).await?,
         "schedules" => pages::schedules::page(ctx).await?,
         "workers" => pages::workers::page(ctx).await?,
         "map" => pages::map::page(ctx).await?,

@@ -15,11 +15,15 @@ mod output;
 use std::process::ExitCode;
 
 use platform::real::Allocator;
+use server::hosting::shim;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|first| first == shim::ARGUMENT) {
+        return shim::main(&std::env::args_os().skip(2).collect::<Vec<_>>());
+    }
     match cli::Cli::read() {
         Ok(cli) => match commands::run(cli) {
             Ok(exit) => exit.into(),

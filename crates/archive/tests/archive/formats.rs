@@ -69,7 +69,7 @@ fn an_archive_of_format_1_restores() {
         credentials: vec![catalog::CreateCredential { name: "worker".into(), ..Default::default() }],
         default_backup: Some(set_backup("")),
         settings: catalog::SetClusterSettings { lock: 1, needs_approval: true },
-services: Vec::new(),
+        services: Vec::new(),
     };
     let prune = |archive| wait(retention::prune(archive, Duration::ZERO, time(99))).unwrap();
     wait(written.bucket().put_catalog(&snapshot)).unwrap();

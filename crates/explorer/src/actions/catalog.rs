@@ -16,6 +16,7 @@ const HUB_TARGET: Field = field("hub", "Task hub", Target);
 const INSTANCE: Field = field("id", "Instance", Target);
 const ENTITY: Field = field("id", "Entity", Target);
 const SCHEDULE: Field = field("id", "Schedule", Target);
+const SERVICE: Field = field("id", "Service", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
 const POINT: Field = field("at", "Restore point", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
@@ -147,6 +148,52 @@ pub(super) const ACTIONS: &[Action] = &[
         call: |hub, form| Ok(api::resume_entity(hub, form.get("id")).into()),
         result: "entity",
         done: "Entity resumed",
+    },
+    Action {
+        verb: "service scale",
+        label: "Scale",
+        effect: "Starts or stops instances. A node runs at most one.",
+        is_destructive: false,
+        fields: &[SERVICE, field("instances", "Instances", Text("A number, or -1 for every eligible node"))],
+        call: |_, form| {
+            let scale = api::ServiceScale { instances: Some(form.number("instances")?), labels: None };
+            Ok(api::scale_service(form.get("id"), &scale).into())
+        },
+        result: "service",
+        done: "Instance count changed",
+    },
+    Action {
+        verb: "service restart",
+        label: "Restart",
+        effect: "Stops the process on this node gracefully and starts it again.",
+        is_destructive: false,
+        fields: &[SERVICE, field("node", "Node", Text(""))],
+        call: |_, form| {
+            let query = api::RestartServiceQuery { node: form.required("node")?.to_owned() };
+            Ok(api::restart_service(form.get("id"), &query).into())
+        },
+        result: "service",
+        done: "Restart requested",
+    },
+    Action {
+        verb: "service delete",
+        label: "Delete",
+        effect: "Stops all instances. The service can be undeleted.",
+        is_destructive: true,
+        fields: &[SERVICE],
+        call: |_, form| Ok(api::delete_service(form.get("id"), &api::DeleteServiceQuery::default()).into()),
+        result: "service",
+        done: "Service deleted",
+    },
+    Action {
+        verb: "service undelete",
+        label: "Undelete",
+        effect: "Starts the service again with its current version.",
+        is_destructive: false,
+        fields: &[SERVICE],
+        call: |_, form| Ok(api::undelete_service(form.get("id")).into()),
+        result: "service",
+        done: "Service undeleted",
     },
     Action {
         verb: "schedule pause",

@@ -19,6 +19,7 @@ pub(crate) mod partition;
 pub(crate) mod recovery;
 pub(crate) mod restore;
 pub(crate) mod schedules;
+pub(crate) mod services;
 pub(crate) mod sites;
 mod topology;
 pub(crate) mod workers;

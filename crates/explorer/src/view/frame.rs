@@ -79,6 +79,13 @@ const MENU: &[MenuItem] = &[
     },
     MenuItem {
         group: "",
+        label: "Services",
+        pages: &["services", "service"],
+        key: 'v',
+        icon: "M1.5 2.5h13v11h-13zM4.5 6l2 2-2 2M8.5 10h3",
+    },
+    MenuItem {
+        group: "",
         label: "Recovery",
         pages: &["recovery"],
         key: 'r',

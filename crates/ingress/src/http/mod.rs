@@ -34,6 +34,7 @@ mod routes;
 mod schedules;
 mod serve;
 mod server_errors;
+mod services;
 mod session;
 mod singletons;
 mod specification;

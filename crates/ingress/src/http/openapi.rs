@@ -133,6 +133,7 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
         "id" if path.contains("/entities/") => {
             (3, 1_000, "^@[^@\\x00-\\x1f\\x7f-\\x9f]+@[^\\x00-\\x1f\\x7f-\\x9f]*$")
         }
+        "service" => (1, 48, "^[A-Za-z][A-Za-z0-9_-]*$"),
         "node" => (1, 64, "^[A-Za-z0-9._-]+$"),
         "id" if path.contains("/singletons/") => (1, 100, PRINTABLE),
         "id" if path.contains("/orchestrators/") => (1, 256, PRINTABLE),

@@ -44,6 +44,7 @@ async fn apply(
     let layout = app.backend.layout().await?;
     let mut steps = planner::plan(&app, &layout, &new.specification).await?;
     steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
+    steps.extend(super::services::plan_specification(&app, &new.specification).await?);
     let mut planned = planner::summarize(&layout, &new.specification, &steps);
     let name = planned.plan.clone();
     if let Some(given) = new.plan {

@@ -135,6 +135,7 @@ impl NodeApi {
             warnings,
             hubs,
         };
+        status.notices.extend(server::hosting::isolation_notice(&self.config));
         if let Some(node) = self.node.get() {
             findings::declare_quorum_loss(node, &mut status);
         }
@@ -157,10 +158,11 @@ impl NodeApi {
         self.node.get().inspect(|node| node.measure());
     }
 
-    /// Warnings about the work and workers of the whole cluster.
+    /// Warnings about the work, workers and hosted services of the whole cluster.
     async fn work_warnings(&self) -> Vec<Warning> {
         let Some(node) = self.node.get() else { return Vec::new() };
-        node.diagnose_work().await.iter().flat_map(|hub| [of_work(hub), of_refused(hub)]).flatten().collect()
+        let (hubs, services) = tokio::join!(node.diagnose_work(), server::hosting::warnings(node));
+        hubs.iter().flat_map(|hub| [of_work(hub), of_refused(hub)]).flatten().chain(services).collect()
     }
 }
 

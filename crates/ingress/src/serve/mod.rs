@@ -9,6 +9,7 @@ use std::time::Duration;
 use server::backup::BackupService;
 use server::config::Config;
 use server::health;
+use server::hosting::{self, Agent, Endpoint, Endpoints};
 use server::node::cluster::{Place, leases, watchdog};
 use server::node::credentials::Access;
 use server::node::queued;
@@ -51,6 +52,7 @@ pub enum Error {
 pub struct Server {
     pub(crate) node: Arc<Node>,
     api: Arc<NodeApi>,
+    agent: Arc<Agent>,
     addresses: Addresses,
     phase: watch::Sender<Phase>,
     listeners: JoinSet<()>,
@@ -117,6 +119,8 @@ impl Server {
             listeners.spawn_on(serving, &calls.handle());
         }
         listeners.spawn(server::otlp::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
+        let agent = Agent::new(Arc::clone(&backup), Arc::clone(api.access()), service_endpoints(&addresses));
+        listeners.spawn(hosting::run(Arc::clone(&agent), reached(phase.subscribe(), Phase::Stopped)));
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
         let stopped = reached(phase.subscribe(), Phase::Stopped);
@@ -136,7 +140,7 @@ impl Server {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
         }
-        Ok(Self { node, api, addresses, phase, listeners, membership, _calls: calls })
+        Ok(Self { node, api, agent, addresses, phase, listeners, membership, _calls: calls })
     }
 
     /// The node behind the listeners.
@@ -187,12 +191,14 @@ impl Server {
     /// drain, for work and for connections, and some steps of a disk that nearly stalls.
     pub fn stops_within(&self) -> Duration {
         let config = self.node.config();
-        2 * config.node.drain_timeout + 6 * config.storage.stall_after
+        // Hosted services get one more.
+        (2 + u32::from(config.hosting.enabled)) * config.node.drain_timeout + 6 * config.storage.stall_after
     }
 
     /// Drains and stops: workers are sent away, what is in flight is answered, everything
     /// acknowledged is on disk.
     pub async fn stop(mut self) -> Result<(), storage::Error> {
+        self.agent.shut_down().await;
         self.api.drain();
         self.phase.send_replace(Phase::Draining);
         let patience = self.node.config().node.drain_timeout;
@@ -218,6 +224,13 @@ impl Server {
         }
         self.node.stop().await
     }
+}
+
+/// Hosted services use the first listener of each protocol.
+fn service_endpoints(addresses: &Addresses) -> Endpoints {
+    let endpoint =
+        |address: &SocketAddr| Endpoint { address: *address, is_tls: addresses.guarded.contains(address) };
+    Endpoints { grpc: addresses.grpc.first().map(endpoint), http: addresses.http.first().map(endpoint) }
 }
 
 /// How often the files of the certificate are looked at.

@@ -73,6 +73,9 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_backup_problem", "as above"),
     ("outlast_backup_log_bytes_total", "as above"),
     ("outlast_backup_gaps_total", "as above"),
+    ("outlast_service_ready", "hosting is not enabled in this run"),
+    ("outlast_service_failures_total", "as above"),
+    ("outlast_service_output_bytes_total", "as above"),
 ];
 
 async fn start() -> Server {

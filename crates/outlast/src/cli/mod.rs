@@ -18,7 +18,7 @@ use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
     backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub,
-    instance, lease, man, node, partition, recovery, schedule, serve, status, upgrade,
+    instance, lease, man, node, partition, recovery, schedule, serve, service, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -153,6 +153,9 @@ pub(crate) enum Command {
     /// Control which site owns a task hub: handover, failover and failback
     #[command(subcommand)]
     Lease(lease::Lease),
+    /// Run workers and other programs on the nodes
+    #[command(subcommand)]
+    Service(service::Service),
     /// List, drain and remove nodes
     #[command(subcommand)]
     Node(node::Node),

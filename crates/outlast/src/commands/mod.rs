@@ -33,6 +33,7 @@ pub(crate) mod recovery;
 mod restore;
 pub(crate) mod schedule;
 pub(crate) mod serve;
+pub(crate) mod service;
 pub(crate) mod status;
 pub(crate) mod upgrade;
 
@@ -66,6 +67,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Node(node) => ask(node.run(global)),
         Command::Partition(partition) => ask(partition.run(global)),
         Command::Schedule(schedule) => ask(schedule.run(global)),
+        Command::Service(service) => ask(service.run(global)),
         Command::Singleton(singleton) => ask(singleton.run(global)),
         Command::Credential(credential) => ask(credential.run(global)),
         Command::Approval(approval) => ask(approval.run(global)),

@@ -117,7 +117,7 @@ impl BackupService {
             audit_hash: audit.hash,
             hubs,
             credentials: self.node.credentials().await?.into_iter().map(credential).collect(),
-services: self.node.services().await?.iter().filter_map(ChangeService::import).collect(),
+            services: self.node.services().await?.iter().filter_map(ChangeService::import).collect(),
             default_backup: backups.default,
             settings: SetClusterSettings { lock: lock.into(), needs_approval: settings.needs_approval },
         };

@@ -42,7 +42,8 @@ impl Hosting {
     }
 
     pub(super) fn check(&self, config: &Config, origin: impl Fn(&str) -> Origin) -> Option<Problem> {
-        let mut listens = config.grpc.listen.iter().chain(&config.grpc.listen_if_free).chain(&config.http.listen);
+        let mut listens =
+            config.grpc.listen.iter().chain(&config.grpc.listen_if_free).chain(&config.http.listen);
         let why = if !self.enabled {
             return None;
         } else if listens.any(|address| config.is_exposed(address)) {

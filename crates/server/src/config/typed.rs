@@ -49,8 +49,8 @@ pub struct Config {
     pub serving: Serving,
     /// `[placement]`
     pub placement: Placement,
-/// `[hosting]`
-pub hosting: super::Hosting,
+    /// `[hosting]`
+    pub hosting: super::Hosting,
     /// `[hubs]`
     pub hubs: Hubs,
     /// `[log]`
@@ -308,7 +308,7 @@ impl Config {
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
-hosting: super::Hosting::read(&read),
+            hosting: super::Hosting::read(&read),
             upgrade: Upgrade { hold: read.flag("upgrade.hold") },
             events: Events {
                 hubs: read.texts("events.hubs"),
@@ -361,7 +361,7 @@ hosting: super::Hosting::read(&read),
             ("http.listen", &self.http.listen),
         ];
         let mut problems = self.guarded.check(self.tls.as_ref(), &origin);
-problems.extend(self.hosting.check(self, &origin));
+        problems.extend(self.hosting.check(self, &origin));
         for (key, addresses) in listens {
             for address in addresses.iter().filter(|address| !self.insecure && self.is_exposed(address)) {
                 problems.push(Problem {

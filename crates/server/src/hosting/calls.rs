@@ -59,7 +59,9 @@ pub(super) async fn serve(agent: &Agent) {
         let reply = serde_json::from_slice::<Call>(&body).and_then(|call| match call {
             Call::Report => serde_json::to_vec(&agent.report()),
             Call::Restart { service, mode } => serde_json::to_vec(&agent.restart(&service, mode)),
-            Call::Logs { service, after, tail } => serde_json::to_vec(&agent.output(&service, after, tail.into())),
+            Call::Logs { service, after, tail } => {
+                serde_json::to_vec(&agent.output(&service, after, tail.into()))
+            }
         });
         std::future::ready(Bytes::from(reply.unwrap_or_default()))
     };
@@ -74,7 +76,9 @@ async fn call<T: DeserializeOwned>(node: &Node, to: NodeId, call: Call) -> Optio
 
 /// Asks all nodes for their reports.
 pub(super) async fn survey(node: &Node) -> Vec<SurveyedHost> {
-    let ask = |view: NodeView| async move { SurveyedHost { report: call(node, view.id, Call::Report).await, view } };
+    let ask = |view: NodeView| async move {
+        SurveyedHost { report: call(node, view.id, Call::Report).await, view }
+    };
     join_all(node.service_hosts().into_iter().map(ask)).await
 }
 
@@ -84,8 +88,13 @@ pub async fn restart(node: &Node, service: &str, on: NodeId, mode: StopMode) -> 
 }
 
 /// Collects a service's recent output, also from nodes that no longer run it.
-pub async fn logs(node: &Node, service: &Service, query: &ServiceLogQuery) -> Result<ServiceLogs, ServiceError> {
-    let invalid = || ServiceError::Rejected(&codes::CURSOR_INVALID, "the cursor is not from this operation".to_owned());
+pub async fn logs(
+    node: &Node,
+    service: &Service,
+    query: &ServiceLogQuery,
+) -> Result<ServiceLogs, ServiceError> {
+    let invalid =
+        || ServiceError::Rejected(&codes::CURSOR_INVALID, "the cursor is not from this operation".to_owned());
     let mut offsets = parse_cursor(query.cursor.as_deref().unwrap_or_default()).ok_or_else(invalid)?;
     let hosts = match &query.node {
         Some(name) => vec![find_host(node, name)?],
@@ -101,7 +110,8 @@ pub async fn logs(node: &Node, service: &Service, query: &ServiceLogQuery) -> Re
     for (host, page) in hosts.into_iter().zip(pages) {
         if let Some(page) = page {
             offsets.insert(host.id.0, page.next);
-            logs.lines.extend(page.lines.into_iter().map(|text| ServiceLogLine { node: host.name.clone(), text }));
+            logs.lines
+                .extend(page.lines.into_iter().map(|text| ServiceLogLine { node: host.name.clone(), text }));
         } else if query.node.is_some() || service.version_on(host.id).is_some() {
             logs.unreachable.push(host.name);
         }

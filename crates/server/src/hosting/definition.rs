@@ -13,7 +13,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The values of a new service. It lacks a command.
 pub(super) fn defaults() -> Definition {
-    Definition { hub: HUB_DEFAULT.to_owned(), start_timeout_ms: 60_000, stop_timeout_ms: 10_000, ..Definition::default() }
+    Definition {
+        hub: HUB_DEFAULT.to_owned(),
+        start_timeout_ms: 60_000,
+        stop_timeout_ms: 10_000,
+        ..Definition::default()
+    }
 }
 
 /// Applies the fields that `change` sets, and validates the result.
@@ -52,11 +57,17 @@ fn parse_probe(text: &str) -> Result<Option<Probe>, AdminError> {
         ("tcp", "") => Ok(Some(Probe::Tcp(()))),
         ("http", path) if !path.starts_with("//") => Ok(Some(Probe::Http(path.to_owned()))),
         ("exec", program) => Ok(Some(Probe::Exec(program.to_owned()))),
-        _ => Err(invalid("the probe must be none, tcp, http:/PATH or exec:PROGRAM; the port is a separate option")),
+        _ => Err(invalid(
+            "the probe must be none, tcp, http:/PATH or exec:PROGRAM; the port is a separate option",
+        )),
     }
 }
 
-fn merge_artifact(before: Option<Artifact>, url: Option<String>, hash: Option<String>) -> Result<Option<Artifact>, AdminError> {
+fn merge_artifact(
+    before: Option<Artifact>,
+    url: Option<String>,
+    hash: Option<String>,
+) -> Result<Option<Artifact>, AdminError> {
     let Some(hash) = hash else {
         return match url.as_deref() {
             None => Ok(before),

@@ -68,7 +68,12 @@ impl Scheduler {
         }
     }
 
-    fn plan(&self, services: &[Service], surveyed: &[SurveyedHost], replace_after: Duration) -> Vec<AssignService> {
+    fn plan(
+        &self,
+        services: &[Service],
+        surveyed: &[SurveyedHost],
+        replace_after: Duration,
+    ) -> Vec<AssignService> {
         let (mut hosts, mut commands) = (Vec::new(), Vec::new());
         for host in surveyed {
             let load = services.iter().filter(|it| it.version_on(host.view.id).is_some()).count();

@@ -59,7 +59,10 @@ pub async fn describe(node: &Node, service: &Service) -> api::Service {
     let mut described = summarize(service, &survey(node).await);
     // Advice about the configuration, which does not affect health.
     if service.instances == 1 && service.deleted.is_none() {
-        let detail = format!("service {}: with one instance, it is unavailable while that restarts or moves", service.name);
+        let detail = format!(
+            "service {}: with one instance, it is unavailable while that restarts or moves",
+            service.name
+        );
         described.warnings.push(warning(&codes::SERVICE_SINGLE_INSTANCE, detail));
     }
     described
@@ -87,7 +90,10 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     for service in describe_active(node).await {
         let health = if service.health == HealthState::Error { Health::Error } else { Health::Warning };
         for Warning { detail, .. } in service.warnings {
-            findings.push((Kind::Cluster.into(), Finding::own(&format!("service/{}", service.name), health, detail)));
+            findings.push((
+                Kind::Cluster.into(),
+                Finding::own(&format!("service/{}", service.name), health, detail),
+            ));
         }
     }
     findings
@@ -96,7 +102,8 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
 /// The notice for a node with `hosting.allow_same_user`.
 pub fn isolation_notice(config: &Config) -> Option<Warning> {
     let detail = "hosting.allow_same_user is set, so services are not isolated from this node";
-    (config.hosting.enabled && config.hosting.allow_same_user).then(|| warning(&codes::HOSTING_NOT_ISOLATED, detail.to_owned()))
+    (config.hosting.enabled && config.hosting.allow_same_user)
+        .then(|| warning(&codes::HOSTING_NOT_ISOLATED, detail.to_owned()))
 }
 
 fn reported_instance(service: &Service, host: &SurveyedHost) -> Option<ServiceInstance> {
@@ -127,10 +134,16 @@ fn obstacle(service: &Service, host: &SurveyedHost) -> Option<String> {
 fn instance_warning(service: &str, instance: &ServiceInstance) -> Option<Warning> {
     let ServiceInstance { node, restarts, .. } = instance;
     if instance.state == State::Unknown {
-        return Some(warning(&codes::SERVICE_SHORT, format!("service {service}: node {node} does not respond")));
+        return Some(warning(
+            &codes::SERVICE_SHORT,
+            format!("service {service}: node {node} does not respond"),
+        ));
     }
     let why = instance.last_failure.as_ref().filter(|_| instance.failing)?;
-    Some(warning(&codes::SERVICE_FAILING, format!("service {service} on {node} (restarts: {restarts}): {why}")))
+    Some(warning(
+        &codes::SERVICE_FAILING,
+        format!("service {service} on {node} (restarts: {restarts}): {why}"),
+    ))
 }
 
 fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
@@ -139,9 +152,14 @@ fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
     let mut warnings: Vec<_> = instances.iter().filter_map(|it| instance_warning(name, it)).collect();
     let obstacles: Vec<_> = hosts.iter().filter_map(|host| obstacle(service, host)).collect();
     let eligible = hosts.len() - obstacles.len();
-    let desired = if service.deleted.is_some() { 0 } else { usize::try_from(service.instances).unwrap_or(eligible.max(1)) };
+    let desired = if service.deleted.is_some() {
+        0
+    } else {
+        usize::try_from(service.instances).unwrap_or(eligible.max(1))
+    };
     if eligible < desired {
-        let detail = format!("service {name}: too few eligible nodes, {eligible} of {desired}{}", obstacles.concat());
+        let detail =
+            format!("service {name}: too few eligible nodes, {eligible} of {desired}{}", obstacles.concat());
         warnings.push(warning(&codes::SERVICE_SHORT, detail));
     }
     let ready = instances.iter().filter(|it| it.state == State::Ready).count();

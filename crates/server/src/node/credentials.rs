@@ -59,8 +59,8 @@ pub fn token_hash(token: &str) -> [u8; 32] {
 #[derive(Debug, Default)]
 pub struct Access {
     known: watch::Sender<Option<Arc<Credentials>>>,
-/// The credentials of this node's hosted processes. No other node accepts them.
-local: watch::Sender<Vec<Arc<CredentialView>>>,
+    /// The credentials of this node's hosted processes. No other node accepts them.
+    local: watch::Sender<Vec<Arc<CredentialView>>>,
     /// Serialises refreshes, so that an older result never overwrites a newer one in memory or on
     /// disk.
     asks: Mutex<OnDisk>,
@@ -93,18 +93,23 @@ impl Credentials {
 
 /// A credential that exists only in this node's memory. Dropping it revokes it.
 #[derive(Debug)]
-pub(crate) struct LocalCredential { access: Arc<Access>, credential: Arc<CredentialView>, }
+pub(crate) struct LocalCredential {
+    access: Arc<Access>,
+    credential: Arc<CredentialView>,
+}
 
 impl Drop for LocalCredential {
-fn drop(&mut self) { self.access.local.send_modify(|all| all.retain(|it| *it != self.credential)); }
+    fn drop(&mut self) {
+        self.access.local.send_modify(|all| all.retain(|it| *it != self.credential));
+    }
 }
 
 impl Access {
-pub(crate) fn add_local(self: &Arc<Self>, credential: CredentialView) -> LocalCredential {
-let credential = Arc::new(credential);
-self.local.send_modify(|all| all.push(Arc::clone(&credential)));
-LocalCredential { access: Arc::clone(self), credential }
-}
+    pub(crate) fn add_local(self: &Arc<Self>, credential: CredentialView) -> LocalCredential {
+        let credential = Arc::new(credential);
+        self.local.send_modify(|all| all.push(Arc::clone(&credential)));
+        LocalCredential { access: Arc::clone(self), credential }
+    }
 
     /// Replaces the cached credentials.
     pub fn learn(&self, credentials: Vec<CredentialView>) {
@@ -203,7 +208,9 @@ LocalCredential { access: Arc::clone(self), credential }
     /// Looks up a token's credential, comparing the full hash in constant time.
     pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, AuthError> {
         let hash = blake3::hash(token.as_bytes());
-if let Some(local) = self.local.borrow().iter().find(|it| hash == *it.secret_hash.as_ref()) { return Ok(Arc::clone(local)); }
+        if let Some(local) = self.local.borrow().iter().find(|it| hash == *it.secret_hash.as_ref()) {
+            return Ok(Arc::clone(local));
+        }
         let known = self.known.borrow();
         let known = known.as_ref().ok_or(AuthError::NotReady)?;
         let place = hash.as_bytes().first_chunk().ok_or(AuthError::Unknown)?;
@@ -227,7 +234,7 @@ if let Some(local) = self.local.borrow().iter().find(|it| hash == *it.secret_has
 
     /// Waits until `credential` is revoked or replaced.
     pub async fn until_revoked(&self, credential: &CredentialView) {
-drop(self.local.subscribe().wait_for(|local| local.iter().all(|it| **it != *credential)).await);
+        drop(self.local.subscribe().wait_for(|local| local.iter().all(|it| **it != *credential)).await);
         let is_gone = |known: &Option<Arc<Credentials>>| {
             known.as_ref().is_some_and(|known| {
                 let mut all = known.by_token.values().chain(&known.by_certificate);

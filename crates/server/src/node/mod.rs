@@ -93,8 +93,8 @@ pub struct Node {
     hearing: Arc<PeerHandler>,
     /// What the catalog said last; empty on a node without others.
     known: watch::Sender<Arc<Layout>>,
-/// The hosted services as last read from the catalog.
-pub(crate) known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
+    /// The hosted services as last read from the catalog.
+    pub(crate) known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     slots: AtomicU64,
     /// Memory of all partitions together: for rows, and for changes that are not in the tables yet.
@@ -303,7 +303,7 @@ impl Node {
             seats,
             copies,
             known: watch::Sender::new(Arc::default()),
-known_services: watch::Sender::default(),
+            known_services: watch::Sender::default(),
             place,
             config,
             platform,

@@ -74,11 +74,15 @@ impl ChangeService {
         }
     }
 
-/// The command that imports a service's current version into another cluster. `None` if it is deleted.
-pub fn import(service: &Service) -> Option<Self> {
-let definition = service.definition().filter(|_| service.deleted.is_none())?.clone();
-Some(Self { revision: 0, definition: Some(Box::new(definition)), ..Self::of(service, ServiceAction::Import) })
-}
+    /// The command that imports a service's current version into another cluster. `None` if it is deleted.
+    pub fn import(service: &Service) -> Option<Self> {
+        let definition = service.definition().filter(|_| service.deleted.is_none())?.clone();
+        Some(Self {
+            revision: 0,
+            definition: Some(Box::new(definition)),
+            ..Self::of(service, ServiceAction::Import)
+        })
+    }
 
     /// Returns the first rule that the command breaks.
     pub fn validate(&self) -> Result<(), &'static str> {

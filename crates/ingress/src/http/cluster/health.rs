@@ -59,7 +59,9 @@ async fn show(
     let policy = parse_tolerances(&policy)?;
     let diagnosed = OptionFuture::from(app.node().ok().map(|node| findings::health(node)));
     let work = OptionFuture::from(app.node().ok().map(|node| Box::pin(node.diagnose_work())));
-    let (heard, reports, locks, diagnosis, work) = tokio::join!(
+    let services = OptionFuture::from(app.node().ok().map(|node| Box::pin(server::hosting::health(node))));
+    let (services, heard, reports, locks, diagnosis, work) = tokio::join!(
+        services,
         app.backend.layout_or_cached(VotersOf::All),
         app.backend.reports(),
         app.backend.locks(),
@@ -78,7 +80,7 @@ async fn show(
         work: work.unwrap_or_default(),
         node,
         node_findings,
-        diagnosis: diagnosis.unwrap_or_default(),
+        diagnosis: diagnosis.into_iter().chain(services).flatten().collect(),
     };
     Ok(JsonBody(evaluate_health(inputs, policy, app.backend.wall())))
 }

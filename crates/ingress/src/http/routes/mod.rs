@@ -46,6 +46,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         node::routes(),
         schedules::routes::routes(),
         search::routes(),
+        super::services::routes(),
         session::routes(),
         singletons::routes(),
         specification::routes(),

@@ -222,7 +222,11 @@ async fn ask(
     token: Option<&str>,
     hub: &str,
 ) -> Response<bytes::Bytes> {
-    let path = path.replace("{hub}", hub).replace("{id}", "@a@b").replace("{node}", "n9");
+    let path = path
+        .replace("{hub}", hub)
+        .replace("{id}", "@a@b")
+        .replace("{node}", "n9")
+        .replace("{service}", "web");
     let path = path.replace(['{', '}'], "");
     let query = if path.starts_with("/runtime") { format!("?taskHub={hub}") } else { String::new() };
     send(http, (method, &(path + &query)), token, String::new()).await

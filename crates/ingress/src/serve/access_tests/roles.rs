@@ -5,9 +5,10 @@
 
 use super::*;
 
-const READERS: &[Role] = &[Role::Viewer, Role::Client, Role::Operator, Role::RecoveryAdmin];
+const READERS: &[Role] = &[Role::Viewer, Role::Client, Role::Operator, Role::RecoveryAdmin, Role::Deployer];
 const OPERATOR: &[Role] = &[Role::Operator];
 const RECOVERY: &[Role] = &[Role::RecoveryAdmin];
+const DEPLOYER: &[Role] = &[Role::Deployer];
 const SECURITY: &[Role] = &[Role::SecurityAdmin];
 
 /// Requests, and who may make them of those who are let in for all task hubs.
@@ -36,6 +37,14 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("POST", "/api/v1/cluster/break-lock", RECOVERY),
     ("GET", "/api/v1/approvals", RECOVERY),
     ("POST", "/api/v1/approvals/{number}", RECOVERY),
+    ("GET", "/api/v1/services", READERS),
+    ("POST", "/api/v1/services", DEPLOYER),
+    ("GET", "/api/v1/services/{service}", READERS),
+    ("DELETE", "/api/v1/services/{service}", DEPLOYER),
+    ("GET", "/api/v1/services/{service}/logs", READERS),
+    ("POST", "/api/v1/services/{service}/undelete", DEPLOYER),
+    ("POST", "/api/v1/services/{service}/scale", DEPLOYER),
+    ("POST", "/api/v1/services/{service}/restart", DEPLOYER),
     ("GET", "/api/v1/backup", READERS),
     ("PUT", "/api/v1/backup", RECOVERY),
     ("GET", "/api/v1/hubs/{hub}/backup", READERS),

@@ -2,8 +2,8 @@
 
 use archive::objects::{CatalogHub, CatalogSnapshot};
 use archive::{Error, Timeline, show_time};
-use engine::catalog::services::ServiceAction;
 use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
+use engine::catalog::services::ServiceAction;
 use engine::catalog::{ApplyPlan, Audited, Command, SetClusterSettings};
 use engine::time::Timestamp;
 
@@ -125,9 +125,11 @@ impl BackupService {
         for hub in &plan.hubs {
             jobs.push(self.begin_restore(hub, by).await?);
         }
-let (existing, mut services) = (self.node.services().await?, snapshot.services.clone());
-// Any other action would let a writer of the bucket run code.
-services.retain(|it| it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name));
+        let (existing, mut services) = (self.node.services().await?, snapshot.services.clone());
+        // Any other action would let a writer of the bucket run code.
+        services.retain(|it| {
+            it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name)
+        });
         let known = self.node.credentials().await?;
         let new = snapshot.credentials.iter().filter(|it| known.iter().all(|known| known.name != it.name));
         let default = snapshot
@@ -138,7 +140,7 @@ services.retain(|it| it.action() == ServiceAction::Import && existing.iter().all
         let commands = new
             .cloned()
             .map(Command::CreateCredential)
-.chain(services.into_iter().map(Command::ChangeService))
+            .chain(services.into_iter().map(Command::ChangeService))
             .chain(default)
             .chain(settings.map(Command::SetClusterSettings));
         let steps: Vec<_> =

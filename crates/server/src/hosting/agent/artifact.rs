@@ -53,7 +53,10 @@ pub(super) async fn fetch(stores: &BackupService, artifact: &Artifact) -> Result
     let bytes = outcome.map_err(|why| format!("cannot fetch artifact {shown:?}: {why}"))?;
     let hash = tokio::task::block_in_place(|| hex::encode(Sha256::digest(&bytes)));
     if hash != artifact.sha256 {
-        return Err(format!("artifact {shown:?} has the SHA-256 hash {hash}, not {}; it was not installed", artifact.sha256));
+        return Err(format!(
+            "artifact {shown:?} has the SHA-256 hash {hash}, not {}; it was not installed",
+            artifact.sha256
+        ));
     }
     Ok(Download { name: file_name(&url).to_owned(), bytes })
 }
@@ -65,7 +68,12 @@ async fn read(stores: &BackupService, url: Url) -> Result<Bytes, String> {
         _ => {
             // The whole path is the store's prefix.
             let bucket = stores.bucket(url.as_str()).map_err(|it| it.to_string())?;
-            bucket.store.get("").await.map_err(|it| it.to_string())?.ok_or_else(|| "no such object".to_owned())
+            bucket
+                .store
+                .get("")
+                .await
+                .map_err(|it| it.to_string())?
+                .ok_or_else(|| "no such object".to_owned())
         }
     }
 }
@@ -82,7 +90,8 @@ fn read_file(url: &Url) -> Result<Bytes, String> {
 
 async fn download(mut url: Url) -> Result<Bytes, String> {
     for _ in 0..=REDIRECTS_MAX {
-        let request = http::Request::get(url.as_str()).header(PROBE_HEADER, "1").header("user-agent", "outlast");
+        let request =
+            http::Request::get(url.as_str()).header(PROBE_HEADER, "1").header("user-agent", "outlast");
         let request = request.body(Full::default()).map_err(|it| it.to_string())?;
         let client = post::connect(url.scheme() == "https", 0);
         let (head, body) = client.request(request).await.map_err(|it| with_causes(&it))?.into_parts();
@@ -91,7 +100,9 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
             return body.map(|it| it.to_bytes()).map_err(|it| it.to_string());
         }
         let location = head.headers.get(http::header::LOCATION).filter(|_| head.status.is_redirection());
-        url = location.and_then(|it| url.join(it.to_str().ok()?).ok()).ok_or_else(|| format!("status {}", head.status))?;
+        url = location
+            .and_then(|it| url.join(it.to_str().ok()?).ok())
+            .ok_or_else(|| format!("status {}", head.status))?;
     }
     Err("too many redirects".to_owned())
 }

@@ -59,7 +59,11 @@ pub(super) struct Prepared {
     _credential: Option<LocalCredential>,
 }
 
-pub(super) async fn prepare(agent: &Agent, service: &str, version: &ServiceVersion) -> Result<Prepared, String> {
+pub(super) async fn prepare(
+    agent: &Agent,
+    service: &str,
+    version: &ServiceVersion,
+) -> Result<Prepared, String> {
     let (config, definition) = (agent.node.config(), &version.definition);
     let (user, workspace) = (service_user(&config.hosting.user)?, Workspace::of(config, service));
     let home = workspace.directory(version);
@@ -91,7 +95,8 @@ pub(super) async fn prepare(agent: &Agent, service: &str, version: &ServiceVersi
         ("PYTHONUNBUFFERED", Some("1".to_owned())),
     ];
     let all = INHERITED.map(|name| (name, std::env::var(name).ok())).into_iter().chain(provided);
-    let mut environment: BTreeMap<_, _> = all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+    let mut environment: BTreeMap<_, _> =
+        all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     environment.extend(definition.environment.clone());
     let base = if user.is_some() || definition.artifact.is_some() { home.as_path() } else { Path::new(".") };
     let launch = Launch {

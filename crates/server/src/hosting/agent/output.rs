@@ -120,7 +120,10 @@ mod tests {
     fn an_endless_line_is_bounded_and_reported() {
         let output = output(1);
         output.append(&vec![b'x'; BYTES_KEPT + 7]);
-        assert_eq!(output.read(None, 1).lines, ["outlast: 7 bytes of older output were dropped".to_owned(), "x".repeat(BYTES_KEPT)]);
+        assert_eq!(
+            output.read(None, 1).lines,
+            ["outlast: 7 bytes of older output were dropped".to_owned(), "x".repeat(BYTES_KEPT)]
+        );
         assert!(output.excerpt(0).len() < 300);
     }
 }

@@ -21,15 +21,20 @@ pub(super) async fn run(probe: &Probe, instance: &Prepared) -> Result<(), String
     let port = instance.port;
     let check = Box::pin(async {
         match probe {
-            Probe::Tcp(()) => {
-                TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.map(drop).map_err(|why| format!("port {port}: {why}"))
+            Probe::Tcp(()) => TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+                .await
+                .map(drop)
+                .map_err(|why| format!("port {port}: {why}")),
+            Probe::Http(path) => {
+                get(port, path).await.map_err(|why| format!("GET {path} on port {port}: {why}"))
             }
-            Probe::Http(path) => get(port, path).await.map_err(|why| format!("GET {path} on port {port}: {why}")),
             Probe::Exec(program) => execute(program, &instance.launch).await,
         }
     });
     let outcome = tokio::time::timeout(TIMEOUT, check).await;
-    outcome.unwrap_or_else(|_| Err(format!("no result within {TIMEOUT:?}"))).map_err(|why| format!("probe failed: {why}"))
+    outcome
+        .unwrap_or_else(|_| Err(format!("no result within {TIMEOUT:?}")))
+        .map_err(|why| format!("probe failed: {why}"))
 }
 
 async fn get(port: u16, path: &str) -> Result<(), String> {

@@ -33,7 +33,8 @@ impl Process {
     async fn spawn(launch: &Launch, output: Option<Arc<Output>>) -> std::io::Result<Self> {
         let mut command = Command::from(shim::command()?);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut shim = command.stderr(if output.is_some() { Stdio::piped() } else { Stdio::null() }).spawn()?;
+        let mut shim =
+            command.stderr(if output.is_some() { Stdio::piped() } else { Stdio::null() }).spawn()?;
         let mut collector = JoinSet::new();
         if let Some((output, pipe)) = output.zip(shim.stderr.take()) {
             collector.spawn(output.collect(pipe));
@@ -57,7 +58,9 @@ impl Process {
         }
         let line = self.reports.next_line().await.ok().flatten().unwrap_or_default();
         let exit = serde_json::from_str(&line).unwrap_or(Exit::ShimLost);
-        if exit == Exit::ShimLost && let Some(group) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) {
+        if exit == Exit::ShimLost
+            && let Some(group) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
+        {
             let _already_empty = kill_process_group(group, Signal::KILL);
         }
         *self.exit.insert(exit)

@@ -52,7 +52,8 @@ pub(super) enum Exit {
 /// This binary in shim mode, in a new process group and without the node's environment.
 pub(super) fn command() -> io::Result<Command> {
     // This path still works after an upgrade has replaced the file.
-    let binary = if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
+    let binary =
+        if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
     let mut command = Command::new(binary);
     command.arg0("outlast").arg(ARGUMENT).env_clear().process_group(0);
     Ok(command)
@@ -70,7 +71,8 @@ pub fn main(arguments: &[OsString]) -> ExitCode {
         return ExitCode::from(CANNOT_RUN);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let report = runtime.and_then(|runtime| runtime.block_on(supervise())).unwrap_or_else(|error| error.to_string());
+    let report =
+        runtime.and_then(|runtime| runtime.block_on(supervise())).unwrap_or_else(|error| error.to_string());
     writeln!(io::stdout(), "{report}").map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
@@ -106,7 +108,9 @@ async fn supervise() -> io::Result<String> {
 fn watch_pipe() -> io::Result<(oneshot::Receiver<()>, oneshot::Receiver<()>)> {
     let ((request_stop, stop), (open, closed)) = (oneshot::channel(), oneshot::channel::<()>());
     std::thread::Builder::new().spawn(move || {
-        if io::stdin().read_line(&mut String::new()).is_ok_and(|bytes| bytes > 0) && request_stop.send(()).is_ok() {
+        if io::stdin().read_line(&mut String::new()).is_ok_and(|bytes| bytes > 0)
+            && request_stop.send(()).is_ok()
+        {
             drop(io::copy(&mut io::stdin(), &mut io::sink()));
         }
         drop(open);
@@ -121,7 +125,8 @@ fn spawn(launch: &Launch) -> io::Result<Pid> {
     if let Some((user, group)) = launch.user {
         command.uid(user).gid(group);
     }
-    let explain = |error: io::Error| io::Error::other(format!("{error}, in working directory {:?}", launch.directory));
+    let explain =
+        |error: io::Error| io::Error::other(format!("{error}, in working directory {:?}", launch.directory));
     command.spawn().map(|child| Pid::from_child(&child)).map_err(explain)
 }
 

@@ -52,7 +52,12 @@ pub(super) struct Instance {
 impl Instance {
     pub(super) fn new(service: &str, node: &Node) -> Self {
         let output = Arc::new(Output::new(service, Arc::clone(node.metrics()), node.clock().wall()));
-        Self { service: service.to_owned(), desired: watch::Sender::default(), status: watch::Sender::default(), output }
+        Self {
+            service: service.to_owned(),
+            desired: watch::Sender::default(),
+            status: watch::Sender::default(),
+            output,
+        }
     }
 
     pub(super) fn assign(&self, version: Option<&ServiceVersion>) {
@@ -86,12 +91,14 @@ pub(super) async fn run(agent: Arc<Agent>, instance: Arc<Instance>) {
         let version = desired.borrow_and_update().version.clone();
         if previous.is_some() && !agent.is_shutting_down() {
             // The previous version stays installed, so that a rollback needs no download.
-            let kept: Vec<&ServiceVersion> = version.iter().chain(version.as_ref().and(previous.as_ref())).collect();
+            let kept: Vec<&ServiceVersion> =
+                version.iter().chain(version.as_ref().and(previous.as_ref())).collect();
             workspace.prune(&kept).await;
         }
         if let Some(version) = &version {
             let status = ServiceInstance { version: version.number, ..ServiceInstance::default() };
-            let mut supervisor = Supervisor { agent: &agent, instance: &instance, status, backoff: BACKOFF_MIN };
+            let mut supervisor =
+                Supervisor { agent: &agent, instance: &instance, status, backoff: BACKOFF_MIN };
             Box::pin(supervisor.keep_running(version, &mut desired)).await;
         } else {
             instance.status.send_replace(None);
@@ -129,7 +136,11 @@ impl Supervisor<'_> {
     }
 
     /// `Ok` if the process was stopped on request.
-    async fn run_once(&mut self, version: &ServiceVersion, desired: &mut watch::Receiver<Desired>) -> Result<(), String> {
+    async fn run_once(
+        &mut self,
+        version: &ServiceVersion,
+        desired: &mut watch::Receiver<Desired>,
+    ) -> Result<(), String> {
         let (agent, instance) = (self.agent, self.instance);
         let prepared = tokio::select! {
             biased;

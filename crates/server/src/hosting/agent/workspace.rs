@@ -46,7 +46,8 @@ impl Workspace {
         let install = move || -> io::Result<()> {
             create_traversable(&root)?;
             let staging = target.with_extension(format!("{attempt:x}.partial"));
-            let installed = stage(&staging, download.as_ref(), owner).and_then(|()| fs::rename(&staging, &target));
+            let installed =
+                stage(&staging, download.as_ref(), owner).and_then(|()| fs::rename(&staging, &target));
             installed.inspect_err(|_| drop(fs::remove_dir_all(&staging)))
         };
         let outcome = tokio::task::spawn_blocking(install).await.unwrap_or_else(|error| Err(error.into()));
@@ -85,10 +86,13 @@ pub(super) fn service_user(setting: &str) -> Result<Option<(u32, u32)>, String> 
         return Ok(None);
     }
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let account = accounts.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(':')?.split_once(':'));
+    let account =
+        accounts.lines().find_map(|line| line.strip_prefix(setting)?.strip_prefix(':')?.split_once(':'));
     let mut ids = account.map_or(setting, |(_password, rest)| rest).split(':').map(str::parse::<u32>);
     let (Some(Ok(user @ 1..)), Some(Ok(group))) = (ids.next(), ids.next()) else {
-        return Err(format!("hosting.user {setting:?} must be a user in /etc/passwd or UID:GID, and not root"));
+        return Err(format!(
+            "hosting.user {setting:?} must be a user in /etc/passwd or UID:GID, and not root"
+        ));
     };
     // With only CAP_SETUID, the service would inherit that capability and could switch back.
     if !rustix::process::geteuid().is_root() {
@@ -130,7 +134,9 @@ fn unpack(archive: &mut dyn Read, directory: &Path) -> io::Result<()> {
     if archive.into_inner().limit() == 0 {
         return Err(io::Error::other("the archive unpacks to more than 2 GiB"));
     }
-    outcome.map_err(|why| io::Error::other(format!("cannot unpack the archive: {}", crate::observe::log::with_causes(&why))))
+    outcome.map_err(|why| {
+        io::Error::other(format!("cannot unpack the archive: {}", crate::observe::log::with_causes(&why)))
+    })
 }
 
 /// Syncs a tree and hands it to its owner, children first and without following links.

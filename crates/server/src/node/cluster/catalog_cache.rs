@@ -202,23 +202,24 @@ impl Node {
         Some(Arc::new(layout))
     }
 
-/// Caches the hosted services. A single-node deployment needs no cache.
-pub(crate) fn cache_services(&self, on_disk: &mut OnDisk, services: &[Service]) {
-if self.is_one_of_several() {
-let file = CacheFile::of_answers([QueryResult::Services(services.to_vec())], self.platform.clock.wall());
-on_disk.keep(&*self.platform.disk, &self.config.node.data_dir.join(SERVICES_FILE), file);
-}
-}
+    /// Caches the hosted services. A single-node deployment needs no cache.
+    pub(crate) fn cache_services(&self, on_disk: &mut OnDisk, services: &[Service]) {
+        if self.is_one_of_several() {
+            let file =
+                CacheFile::of_answers([QueryResult::Services(services.to_vec())], self.platform.clock.wall());
+            on_disk.keep(&*self.platform.disk, &self.config.node.data_dir.join(SERVICES_FILE), file);
+        }
+    }
 
-/// Empty if the cache is missing or corrupt.
-pub(crate) fn cached_services(&self) -> Vec<Service> {
-let path = self.config.node.data_dir.join(SERVICES_FILE);
-let file = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &path));
-match file.ok().flatten().and_then(|mut file| file.answers.pop()).map(calls::read_answer) {
-Some(Ok(Ok(QueryResult::Services(services)))) => services,
-_ => Vec::new(),
-}
-}
+    /// Empty if the cache is missing or corrupt.
+    pub(crate) fn cached_services(&self) -> Vec<Service> {
+        let path = self.config.node.data_dir.join(SERVICES_FILE);
+        let file = tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &path));
+        match file.ok().flatten().and_then(|mut file| file.answers.pop()).map(calls::read_answer) {
+            Some(Ok(Ok(QueryResult::Services(services)))) => services,
+            _ => Vec::new(),
+        }
+    }
 
     fn credentials_path(&self) -> PathBuf {
         self.config.node.data_dir.join(CREDENTIALS_FILE)

@@ -98,7 +98,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         RECOVERY_CODES,
         OFFLINE_CODES,
         DIAGNOSIS_CODES,
-HOSTING_CODES,
+        HOSTING_CODES,
         STATEFUL_CODES,
         TOPIC_CODES,
         STORAGE_CODES,

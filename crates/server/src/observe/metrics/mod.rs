@@ -61,8 +61,8 @@ pub struct Metrics {
     pub certificates: CertificateMetrics,
     /// Backups of the partitions that this node leads.
     pub backups: BackupMetrics,
-/// This node's service instances.
-pub hosting: HostingMetrics,
+    /// This node's service instances.
+    pub hosting: HostingMetrics,
 }
 
 /// Metrics of the WAL and of all partitions' tables.
@@ -204,8 +204,8 @@ impl Metrics {
         register.certificates(&certificates);
         let backups = BackupMetrics::default();
         register.backups(&backups);
-let hosting = HostingMetrics::default();
-register.hosting(&hosting);
+        let hosting = HostingMetrics::default();
+        register.hosting(&hosting);
         let (registry, described) = register.finish();
         Self { registry, described, hubs, log, partitions, requests, leases, certificates, backups, hosting }
     }

@@ -352,11 +352,26 @@ impl Register {
         );
     }
 
-pub(super) fn hosting(&mut self, hosting: &super::HostingMetrics) {
-self.add("service_ready", "service", "1 while this node's instance of a hosted service is ready, otherwise 0", hosting.ready.clone());
-self.add("service_failures", "service", "Times that an instance could not start, exited or was restarted after failed probes", hosting.failures.clone());
-self.bytes("service_output", "service", "Standard output and standard error of an instance", hosting.output.clone());
-}
+    pub(super) fn hosting(&mut self, hosting: &super::HostingMetrics) {
+        self.add(
+            "service_ready",
+            "service",
+            "1 while this node's instance of a hosted service is ready, otherwise 0",
+            hosting.ready.clone(),
+        );
+        self.add(
+            "service_failures",
+            "service",
+            "Times that an instance could not start, exited or was restarted after failed probes",
+            hosting.failures.clone(),
+        );
+        self.bytes(
+            "service_output",
+            "service",
+            "Standard output and standard error of an instance",
+            hosting.output.clone(),
+        );
+    }
 
     pub(super) fn backups(&mut self, backups: &super::BackupMetrics) {
         self.seconds(
