@@ -1,9 +1,11 @@
-//! Holding and finalizing an upgrade of the cluster version.
+//! Rolling upgrades of services and of Outlast, and the hold on the cluster version.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use crate::ServiceDefinition;
 use crate::client::operations;
+use crate::json::{whole_number, wire_names};
 
 operations! {
     /// Returns the cluster version, the versions that nodes support, and any hold.
@@ -12,6 +14,18 @@ operations! {
     fn hold_upgrade() -> UpgradeStatus = POST "/api/v1/upgrade/hold";
     /// Lets the cluster version rise, which ends rollback.
     fn finalize_upgrade() -> UpgradeStatus = POST "/api/v1/upgrade/finalize";
+    /// Starts a rolling upgrade of Outlast.
+    fn upgrade_cluster() -> RollingUpgrade = POST "/api/v1/cluster/upgrade", body: ClusterUpgradeRequest;
+    /// Starts a rolling upgrade of a hosted service.
+    fn upgrade_service(service: &str) -> RollingUpgrade = POST "/api/v1/services/{service}/upgrade", body: ServiceUpgradeRequest;
+    /// Returns one rolling upgrade.
+    fn show_rolling_upgrade(number: u32) -> RollingUpgrade = GET "/api/v1/upgrades/{number}";
+    /// Pauses, resumes, rolls back or aborts the current upgrade.
+    fn control_upgrade() -> RollingUpgrade = POST "/api/v1/upgrade/actions", body: UpgradeActionRequest;
+    /// Pauses, resumes, rolls back or aborts the last upgrade of a service.
+    fn control_service_upgrade(service: &str) -> RollingUpgrade = POST "/api/v1/services/{service}/upgrade/actions", body: UpgradeActionRequest;
+    /// Returns the nodes that an external manager may restart now.
+    fn next_upgrade_step() -> UpgradeStep = GET "/api/v1/upgrade/next", query: UpgradeStepQuery;
 }
 
 /// The state of an upgrade, as the contacted node sees it.
@@ -28,4 +42,231 @@ pub struct UpgradeStatus {
     pub held_by: Option<String>,
     /// Nodes that delay the rise to `supported` because they are older or unreachable.
     pub waiting_for: Vec<String>,
+    /// Current and recent rolling upgrades, newest first.
+    #[serde(default)]
+    pub upgrades: Vec<RollingUpgrade>,
+}
+
+/// Decides when a rolling upgrade advances and when it fails.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradePolicy {
+    /// How long health must stay good after each upgrade domain. Default `30s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observe: Option<String>,
+    /// How long a process has to become ready, and how long a blocked upgrade waits before it pauses. Default `5m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_timeout: Option<String>,
+    /// How long health may stay bad. Default `1m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unhealthy_timeout: Option<String>,
+    /// Orchestration instances that may fail, beyond twice the rate of the preceding hour. Default 0.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub max_failed: Option<u32>,
+    /// Orchestration instances that may become stuck. Default 0.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub max_stuck: Option<u32>,
+    /// Restarts tolerated for each upgraded service instance. Default 1.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub max_restarts: Option<u32>,
+    /// Percentage of nodes, of task hubs and of each hub's partitions that may be in error. Default 0.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 100)]
+    pub max_unhealthy_percent: Option<u32>,
+    /// Treat health warnings as errors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning_is_error: Option<bool>,
+    /// Pause instead of rolling back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_on_failure: Option<bool>,
+    /// Restart nodes although partitions with fewer than three voters are unavailable meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_downtime: Option<bool>,
+}
+
+/// Starts a rolling upgrade of Outlast.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterUpgradeRequest {
+    /// Path of the new binary on every node, inside `upgrade.binary_dir`. Required unless `external` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub binary: Option<String>,
+    /// An external manager, such as systemd or Kubernetes, restarts the nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external: Option<bool>,
+    /// The SHA-256 hash that the new binary must have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+    /// The health policy.
+    #[serde(default)]
+    pub policy: UpgradePolicy,
+    /// Check and return the plan without starting it.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// Starts a rolling upgrade of a hosted service.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceUpgradeRequest {
+    /// The changes to the current version.
+    pub run: ServiceDefinition,
+    /// The health policy.
+    #[serde(default)]
+    pub policy: UpgradePolicy,
+    /// Check and return the plan without starting it.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// An operator's intervention in a rolling upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeAction {
+    /// Stop no further process.
+    Pause,
+    /// Continue with a new deadline.
+    Resume,
+    /// Restore the previous version, in reverse order.
+    Rollback,
+    /// End at once. Nodes keep the binary that they run; all instances of a service return to the previous version.
+    Abort,
+}
+
+/// Requests an intervention.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradeActionRequest {
+    /// The intervention.
+    pub action: UpgradeAction,
+}
+
+/// The state of a rolling upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeState {
+    /// The result of a dry run.
+    Planned,
+    /// Nodes move to the new version.
+    Upgrading,
+    /// Nodes return to the previous version.
+    RollingBack,
+    /// Waits for an operator. If `failure` is set, resuming continues the rollback.
+    Paused,
+    /// All nodes run the new Outlast binary and can still be rolled back.
+    AwaitingFinalize,
+    /// All nodes run the new version.
+    Completed,
+    /// All nodes run the previous version.
+    RolledBack,
+    /// An operator ended it.
+    Aborted,
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+wire_names!(UpgradeState {
+    Planned: "planned",
+    Upgrading: "upgrading",
+    RollingBack: "rolling_back",
+    Paused: "paused",
+    AwaitingFinalize: "awaiting_finalize",
+    Completed: "completed",
+    RolledBack: "rolled_back",
+    Aborted: "aborted",
+    Unknown: "unknown",
+});
+
+/// A rolling upgrade of a hosted service or of Outlast.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct RollingUpgrade {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Counted from 1.
+    pub id: u32,
+    /// Absent for an upgrade of Outlast.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// The new service version, or the SHA-256 hash of the new binary if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// Whether an external manager restarts the nodes.
+    pub external: bool,
+    /// Its direction or outcome.
+    pub state: UpgradeState,
+    /// What it waits for, or why it is paused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    /// Why it was rolled back or aborted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// In upgrade order.
+    pub nodes: Vec<UpgradeNode>,
+    /// The health policy in words.
+    pub policy: String,
+    /// The caller that started it.
+    pub started_by: String,
+    /// RFC 3339.
+    pub started_at: String,
+    /// When its current stage began, or when it ended.
+    pub updated_at: String,
+}
+
+/// One node of a rolling upgrade.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct UpgradeNode {
+    /// The node's name.
+    pub name: String,
+    /// Its upgrade domain, or its name if it has none.
+    pub domain: String,
+    /// The service version or binary hash that a rollback restores.
+    pub previous: String,
+    /// `previous`, `draining`, `starting`, `observing` or `upgraded`.
+    pub state: String,
+}
+
+/// Narrows the gate for external managers.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct UpgradeStepQuery {
+    /// Ask only whether this node may restart. This also works without an upgrade.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+}
+
+/// What an external manager should do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeStepKind {
+    /// Restart the nodes with the new binary.
+    Upgrade,
+    /// Restart the nodes with their previous binary.
+    Rollback,
+    /// No upgrade is in progress, and the node can restart safely.
+    Restart,
+    /// No node is left to restart.
+    Done,
+    /// The upgrade is paused, rolled back or aborted.
+    Stop,
+    /// Ask again.
+    #[serde(other)]
+    Wait,
+}
+
+/// The answer of the gate for external managers. It holds for the moment of the request.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct UpgradeStep {
+    /// Version of the response format.
+    pub schema: u32,
+    /// What to do.
+    pub action: UpgradeStepKind,
+    /// The nodes that may restart together.
+    pub nodes: Vec<String>,
+    /// The reason.
+    pub detail: String,
 }

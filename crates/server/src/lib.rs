@@ -29,4 +29,5 @@ pub mod schedules;
 pub mod testing;
 pub mod transport;
 pub mod unattended;
+pub mod upgrade;
 pub mod webhook;

@@ -68,6 +68,8 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_lease_partitions_behind", "as above"),
     ("outlast_partitions_without_leader", "as above"),
     ("outlast_nodes_silent", "a node alone hears itself"),
+("outlast_upgrade_state", "nothing is upgraded in this run: `it: rolling`"),
+("outlast_upgrade_nodes", "as above"),
     ("outlast_certificate_ends_timestamp_seconds", "a node alone shows none: below one does"),
     ("outlast_backup_rpo_seconds", "backup is not enabled in this run"),
     ("outlast_backup_problem", "as above"),

@@ -525,6 +525,12 @@ pub const SETTINGS: &[Setting] = &[
         "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open.",
     ),
     setting(
+        "upgrade.binary_dir",
+        Kind::Path,
+        "none",
+        "Directory from which `outlast cluster upgrade` may take a new binary. An operator can make the node run any file in it, so only administrators should have write access. With `none`, the node never replaces its own binary.",
+    ),
+    setting(
         "upgrade.hold",
         Kind::Flag,
         "false",

@@ -117,6 +117,8 @@ pub struct Node {
 pub struct Upgrade {
     /// `upgrade.hold`
     pub hold: bool,
+    /// `upgrade.binary_dir`
+    pub binary_dir: Option<PathBuf>,
 }
 
 /// `[grpc]`
@@ -309,7 +311,7 @@ impl Config {
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
             hosting: super::Hosting::read(&read),
-            upgrade: Upgrade { hold: read.flag("upgrade.hold") },
+            upgrade: Upgrade { hold: read.flag("upgrade.hold"), binary_dir: read.file("upgrade.binary_dir") },
             events: Events {
                 hubs: read.texts("events.hubs"),
                 retired: read.texts("events.retired"),

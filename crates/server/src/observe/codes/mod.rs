@@ -20,6 +20,7 @@ mod start;
 mod stateful;
 mod storage;
 mod topic;
+mod upgrade;
 mod work;
 
 pub use availability::*;
@@ -35,6 +36,7 @@ pub use start::*;
 pub use stateful::*;
 pub use storage::*;
 pub use topic::*;
+pub use upgrade::*;
 pub use work::*;
 
 /// The reference page's place in the repository.
@@ -99,6 +101,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         OFFLINE_CODES,
         DIAGNOSIS_CODES,
         HOSTING_CODES,
+        UPGRADE_CODES,
         STATEFUL_CODES,
         TOPIC_CODES,
         STORAGE_CODES,

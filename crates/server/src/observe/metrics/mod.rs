@@ -11,6 +11,7 @@ mod certificates;
 mod exposition;
 mod hosting;
 mod hub;
+mod upgrade;
 mod lease;
 mod reference;
 mod register;
@@ -27,6 +28,7 @@ pub use backup::{BackupMetrics, BackupReporter};
 pub use certificates::{Certificate, CertificateMetrics};
 pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 pub use hosting::HostingMetrics;
+pub use upgrade::UpgradeMetrics;
 pub use hub::HubMetrics;
 pub use lease::{LeaseMetrics, LeaseSeen};
 pub use reference::reference_page;
@@ -57,6 +59,8 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     /// Who owns which hub.
     pub leases: LeaseMetrics,
+    /// The current rolling upgrade.
+    pub upgrades: UpgradeMetrics,
     /// Certificate expiry times.
     pub certificates: CertificateMetrics,
     /// Backups of the partitions that this node leads.
@@ -200,6 +204,8 @@ impl Metrics {
         register.requests(&requests);
         let leases = LeaseMetrics::default();
         register.leases(&leases);
+let upgrades = UpgradeMetrics::default();
+register.upgrades(&upgrades);
         let certificates = CertificateMetrics::default();
         register.certificates(&certificates);
         let backups = BackupMetrics::default();
@@ -207,7 +213,7 @@ impl Metrics {
         let hosting = HostingMetrics::default();
         register.hosting(&hosting);
         let (registry, described) = register.finish();
-        Self { registry, described, hubs, log, partitions, requests, leases, certificates, backups, hosting }
+        Self { registry, described, hubs, log, partitions, requests, leases, upgrades, certificates, backups, hosting }
     }
 
     /// The handles of one task hub.

@@ -395,6 +395,13 @@ impl Register {
         );
     }
 
+    pub(super) fn upgrades(&mut self, upgrades: &super::UpgradeMetrics) {
+        let help = "1 for the state of the current or last rolling upgrade, such as `upgrading`, `paused` or `rolled_back`";
+        self.add("upgrade_state", "state", help, upgrades.state.clone());
+        let help = "Nodes that this upgrade has assigned the `new` or the `previous` version";
+        self.add("upgrade_nodes", "version", help, upgrades.nodes.clone());
+    }
+
     pub(super) fn certificates(&mut self, certificates: &CertificateMetrics) {
         self.seconds(
             "certificate_ends_timestamp",

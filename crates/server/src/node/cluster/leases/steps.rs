@@ -24,7 +24,7 @@ const LEADERS_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait for elections before concluding that no site can take a hub.
 const HEIR_WAIT: Duration = Duration::from_millis(1_500);
 /// The actor recorded for automatic changes.
-pub(in crate::node) const BY: &str = "outlast";
+pub(crate) const BY: &str = "outlast";
 
 /// What a node knows of a hub and its cluster at one moment.
 pub struct Known<'a> {
