@@ -22,4 +22,5 @@ pub(crate) mod schedules;
 pub(crate) mod services;
 pub(crate) mod sites;
 mod topology;
+pub(crate) mod upgrades;
 pub(crate) mod workers;

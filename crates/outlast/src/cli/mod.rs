@@ -123,7 +123,7 @@ pub(crate) enum Command {
     /// Show cluster health, and submit health reports
     #[command(subcommand)]
     Health(health::Health),
-    /// Hold or finalize an upgrade of the cluster version
+    /// Follow, pause, roll back or finalize a rolling upgrade
     #[command(subcommand)]
     Upgrade(upgrade::Upgrade),
     /// Create, configure, restore and delete task hubs

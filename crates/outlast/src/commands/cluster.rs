@@ -46,6 +46,8 @@ pub(crate) enum Cluster {
     Plan,
     /// Compare the cluster with a specification file, and apply the resulting plan
     Apply(Apply),
+    /// Upgrade Outlast one upgrade domain at a time, and roll back if it fails
+    Upgrade(super::upgrade::UpgradeCluster),
     /// Restore the task hubs and settings of a lost cluster into this new, empty one
     Restore(RestoreCluster),
     /// Recover from the permanent loss of most nodes, using the data directories of the stopped survivors
@@ -160,6 +162,7 @@ impl Cluster {
             Self::CreateCa(new) => new.run(global),
             Self::InstallCa(take) => take.run(global),
             Self::Recover(recover) => recover.run(global),
+Self::Upgrade(upgrade) => ask(upgrade.run(global)),
             Self::Plan => ask(plan::run(global)),
             Self::Restore(restore) => ask(restore.run(global)),
             Self::Apply(apply) => ask(apply.run(global)),

@@ -1,12 +1,14 @@
 //! Runs a server in this process: logging, startup, signals and graceful shutdown.
 //!
-//! `trouble` turns startup and shutdown failures into errors for the user.
+//! `trouble` turns startup and shutdown failures into errors for the user. `launcher` switches binaries in an upgrade.
 
+mod launcher;
 mod trouble;
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ingress::serve::Server;
@@ -15,6 +17,8 @@ use sd_notify::NotifyState;
 use server::config::Loaded;
 use server::node::Platform;
 use server::observe::log::{self, Output};
+use server::upgrade::agent;
+use server::upgrade::binaries::Binaries;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::Global;
@@ -22,8 +26,19 @@ use crate::endpoints::{Endpoints, marked};
 use crate::failed::{Exit, Failed};
 use crate::output::note;
 
+/// Why the server stopped.
+enum Stopped {
+    Exit(Exit),
+    /// An upgrade has selected another binary.
+    Restart,
+}
+
 /// Runs until SIGINT or SIGTERM, then shuts down gracefully.
 pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
+    let binaries = launcher::binaries(&loaded.config);
+    if let Some(exit) = launcher::run(&binaries)? {
+ return Ok(exit);
+}
     let data = loaded.config.node.data_dir.clone();
     server::node::cluster::location::restore(&Platform::real().disk, &mut loaded)
         .map_err(|refusal| crate::commands::cluster::failed(&data.display().to_string(), &refusal))?;
@@ -34,13 +49,16 @@ pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let runtime = ingress::runtime(&mut tokio::runtime::Builder::new_multi_thread());
     let runtime =
         runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
-    let ended = runtime.block_on(live(loaded, &data, global.quiet));
+    let ended = runtime.block_on(live(loaded, &data, &binaries, global.quiet));
     // Remaining tasks have already had their grace period.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ended
+    match ended? {
+Stopped::Exit(exit) => Ok(exit),
+Stopped::Restart => launcher::restart(&binaries),
+}
 }
 
-async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Failed> {
+async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) -> Result<Stopped, Failed> {
     let system = |error| Failed::local(format!("cannot install a signal handler: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(system)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
@@ -52,7 +70,7 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
     let mut server = tokio::select! {
         biased;
         started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
-        () = told(&mut interrupt, &mut terminate) => return Ok(Exit::Interrupted),
+        () = told(&mut interrupt, &mut terminate) => return Ok(Stopped::Exit(Exit::Interrupted)),
     };
     if server.locks_everybody_out().await {
         server.stop().await.map_err(|error| trouble::at_the_end(&error.to_string()))?;
@@ -75,20 +93,26 @@ async fn live(loaded: Loaded, data: &Path, is_quiet: bool) -> Result<Exit, Faile
         welcome(&endpoints, data);
     }
     notify_systemd(NotifyState::Ready);
-    let bug = tokio::select! {
+    let node = Arc::clone(server.node());
+    let mut outcome = tokio::select! {
         biased;
-        () = told(&mut interrupt, &mut terminate) => None,
-        said = server.broken() => Some(said),
+        () = told(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
+        said = server.broken() => Err(trouble::broken(&said)),
+        () = Box::pin(agent::run(&node, binaries)) => Ok(Stopped::Restart),
     };
+    drop(node);
     endpoints.remove(data);
     let patience = server.stops_within();
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
-        () = told(&mut interrupt, &mut terminate) => say("second signal received, stopping immediately".to_owned()),
+        () = told(&mut interrupt, &mut terminate) => {
+            say("second signal received, stopping immediately".to_owned());
+            outcome = outcome.map(|_| Stopped::Exit(Exit::Done));
+        }
         () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
-    bug.map_or(Ok(Exit::Done), |said| Err(trouble::broken(&said)))
+    outcome
 }
 
 /// Does nothing unless the service manager has set `NOTIFY_SOCKET`.

@@ -1,6 +1,6 @@
 //! `outlast service`: processes that the cluster runs.
 
-mod definition;
+pub(super) mod definition;
 mod logs;
 mod tables;
 mod wait;
@@ -34,6 +34,8 @@ pub(crate) enum Service {
     },
     /// Change the instance count or the eligible nodes
     Scale(Scale),
+    /// Roll out a new version one upgrade domain at a time, and roll back if it fails. Omitted settings are kept
+    Upgrade(Box<super::upgrade::UpgradeService>),
     /// Print the recent output of a service
     Logs(logs::Logs),
     /// Restart instances one at a time, waiting until each is ready
@@ -127,6 +129,7 @@ impl Service {
                 let request = api::scale_service(&name, &api::ServiceScale { instances, labels });
                 wait.until_ready(&client, client.send(request).await?, global).await?
             }
+Self::Upgrade(upgrade) => return upgrade.run(global).await,
             Self::Logs(logs) => return logs.run(&client, global).await,
             Self::Restart { name, node, timeout } => {
                 wait::restart(&client, &name, node.as_deref(), timeout, global).await?
