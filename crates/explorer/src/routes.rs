@@ -108,7 +108,7 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "service" => pages::services::page(ctx).await?,
         "schedules" => pages::schedules::page(ctx).await?,
         "workers" => pages::workers::page(ctx).await?,
-"upgrades" => pages::upgrades::page(ctx).await?,
+        "upgrades" => pages::upgrades::page(ctx).await?,
         "map" => pages::map::page(ctx).await?,
         "node" => pages::node::page(ctx).await?,
         "partition" => pages::partition::page(ctx).await?,

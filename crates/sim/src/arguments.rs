@@ -46,6 +46,9 @@ pub(crate) struct Arguments {
     /// Simulate permanent quorum loss and its recovery
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping"])]
     recoveries: bool,
+    /// Simulate rolling upgrades
+    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries"])]
+    upgrades: bool,
     /// Print the full trace to stdout
     #[arg(long)]
     pub(crate) trace: bool,
@@ -75,6 +78,8 @@ impl Arguments {
             (CLUSTERS_FULL, marks::WHOLE)
         } else if self.flapping {
             (CLUSTERS_FULL, marks::FLAPPING)
+        } else if self.upgrades {
+            (CLUSTERS_FULL, marks::UPGRADES)
         } else if self.backups {
             (CLUSTERS_FULL, marks::BACKUPS)
         } else if self.recoveries {
@@ -99,6 +104,8 @@ impl Arguments {
             &[Shape::Cluster]
         } else if self.flapping {
             &[Shape::Flapping]
+        } else if self.upgrades {
+            &[Shape::Upgrade]
         } else if self.backups {
             &[Shape::Backup]
         } else if self.recoveries {

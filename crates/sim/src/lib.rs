@@ -4,6 +4,7 @@
 //! - `backup`: archivers, retention and restores around two worlds
 //! - `recovery`: quorum loss, fences and recovery jobs around one world
 //! - [`faults`], [`workloads`]: its inputs
+//! - `rolling_upgrade`: an upgrade of Outlast under faults
 //! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
 //! - [`checkers`], [`violation`]: invariants; [`models`]: reference models
@@ -27,6 +28,7 @@ pub mod models;
 pub mod mutants;
 pub mod program;
 mod recovery;
+mod rolling_upgrade;
 mod scenario;
 pub mod trace;
 pub mod violation;

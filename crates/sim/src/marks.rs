@@ -172,6 +172,14 @@ pub const BACKUPS: &[&str] = &[
     "failed write took effect later",
 ];
 
+/// The marks of rolling upgrades.
+pub const UPGRADES: &[&str] = &[
+    "upgrade finalized",
+    "upgrade rolled back",
+    "upgrade waits for a quorum",
+    "catalog leader changed during an upgrade",
+];
+
 /// The marks of runs with flapping workers.
 pub const FLAPPING: &[&str] = &[
     "lease follows its workers",
@@ -218,7 +226,9 @@ impl Marks {
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
-                [PARTITIONS, WHOLE, FLAPPING, BACKUPS, RECOVERIES].iter().any(|list| list.contains(&mark)),
+                [PARTITIONS, WHOLE, FLAPPING, UPGRADES, BACKUPS, RECOVERIES]
+                    .iter()
+                    .any(|list| list.contains(&mark)),
                 "mark {mark:?} is in a list"
             );
             *self.0.entry(mark).or_default() += times;
@@ -240,6 +250,14 @@ impl Marks {
     /// A line for each, in the order of the lists.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
-        PARTITIONS.iter().chain(WHOLE).chain(FLAPPING).chain(BACKUPS).chain(RECOVERIES).map(line).collect()
+        PARTITIONS
+            .iter()
+            .chain(WHOLE)
+            .chain(FLAPPING)
+            .chain(UPGRADES)
+            .chain(BACKUPS)
+            .chain(RECOVERIES)
+            .map(line)
+            .collect()
     }
 }

@@ -24,6 +24,8 @@ impl Mutant {
             &[Shape::Cluster]
         } else if FLAPPING.contains(&self.name) {
             &[Shape::Flapping]
+        } else if self.name.starts_with("upgrade-") {
+            &[Shape::Upgrade]
         } else if RECOVERIES.contains(&self.name) {
             &[Shape::Recovery]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {
@@ -175,8 +177,6 @@ const ELSEWHERE: &[&str] = &[
     "stale-process-commits",
     "conflict-keeps-earlier-writes",
     "queue-head-unchecked",
-    "upgrade-trusts-an-old-check",
-    "upgrade-finalizes-itself",
     "older-leader-comes-back",
     "lost-node-still-leads",
     "same-heir-asked-for-ever",

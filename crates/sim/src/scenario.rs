@@ -43,6 +43,8 @@ const GROUP_STEPS: usize = 2_000;
 pub enum Shape {
     /// Partitions alone, with so many replicas each.
     Voters(u64),
+    /// A rolling upgrade.
+    Upgrade,
     /// A lease whose workers come and go.
     Flapping,
     /// A whole cluster with its catalog.
@@ -58,6 +60,7 @@ impl std::fmt::Display for Shape {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Voters(voters) => write!(f, "--voters {voters}"),
+            Self::Upgrade => f.write_str("--upgrades"),
             Self::Flapping => f.write_str("--flapping"),
             Self::Cluster => f.write_str("--clusters"),
             Self::Backup => f.write_str("--backups"),
@@ -121,6 +124,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     let play_in = |mut world: World, play: fn(&mut World) -> Result<(), Violation>| (play(&mut world), world);
     let (played, mut world) = match options.shape {
         Shape::Voters(voters) => play_in(partitions(options, voters), play),
+        Shape::Upgrade => return crate::rolling_upgrade::run(options),
         Shape::Flapping => return crate::flapping::run(options),
         Shape::Cluster => play_in(whole::world(options.seed, options.keep_trace), whole::play),
         Shape::Backup => backup::play(options),

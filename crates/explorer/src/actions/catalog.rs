@@ -329,7 +329,9 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Stops no further process. A restart that has begun still finishes.",
         is_destructive: false,
         fields: &[],
-        call: |_, _| Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Pause }).into()),
+        call: |_, _| {
+            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Pause }).into())
+        },
         result: "upgrades",
         done: "Upgrade paused",
     },
@@ -339,7 +341,9 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Continues the upgrade or its rollback, with a new deadline.",
         is_destructive: false,
         fields: &[],
-        call: |_, _| Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Resume }).into()),
+        call: |_, _| {
+            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Resume }).into())
+        },
         result: "upgrades",
         done: "Upgrade resumed",
     },
@@ -349,7 +353,10 @@ pub(super) const ACTIONS: &[Action] = &[
         effect: "Restores the previous version, one upgrade domain at a time.",
         is_destructive: true,
         fields: &[],
-        call: |_, _| Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Rollback }).into()),
+        call: |_, _| {
+            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Rollback })
+                .into())
+        },
         result: "upgrades",
         done: "Rollback started",
     },

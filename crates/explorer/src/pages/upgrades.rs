@@ -11,7 +11,8 @@ use crate::view::{self, Page, Tone};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let status = ctx.api.call(api::show_upgrade()).await?;
-    let is_running = |it: &RollingUpgrade| matches!(it.state, UpgradeState::Upgrading | UpgradeState::RollingBack);
+    let is_running =
+        |it: &RollingUpgrade| matches!(it.state, UpgradeState::Upgrading | UpgradeState::RollingBack);
     let active = status.upgrades.iter().find(|it| is_running(it) || it.state == UpgradeState::Paused);
     let version = html! {
         dl.facts {
@@ -31,7 +32,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             }
         }
     };
-    Ok(if active.is_some_and(is_running) { Page::progress("Upgrades", body) } else { Page::live("Upgrades", body) })
+    Ok(if active.is_some_and(is_running) {
+        Page::progress("Upgrades", body)
+    } else {
+        Page::live("Upgrades", body)
+    })
 }
 
 fn card(ctx: &Context<'_>, it: &RollingUpgrade, has_actions: bool) -> Markup {

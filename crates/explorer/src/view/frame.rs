@@ -86,8 +86,13 @@ const MENU: &[MenuItem] = &[
     },
     MenuItem {
         group: "",
-label: "Upgrades", pages: &["upgrades"], key: 'u', icon: "M8 11V2M4 6l4-4 4 4M2 14h12" },
-MenuItem { group: "",
+        label: "Upgrades",
+        pages: &["upgrades"],
+        key: 'u',
+        icon: "M8 11V2M4 6l4-4 4 4M2 14h12",
+    },
+    MenuItem {
+        group: "",
         label: "Recovery",
         pages: &["recovery"],
         key: 'r',

@@ -1,17 +1,20 @@
 //! Handlers for rolling upgrades and for the hold on the cluster version.
 
-use api::{ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradeActionRequest, UpgradeStatus, UpgradeStep, UpgradeStepQuery};
-use server::upgrade::{self, UpgradeError};
+use api::{
+    ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradeActionRequest, UpgradeStatus,
+    UpgradeStep, UpgradeStepQuery,
+};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use server::auth::{Action, Resource};
+use server::upgrade::{self, UpgradeError};
 
 use super::App;
-use super::services::ServicePath;
 use super::extract::{Json, NumberPath, Params};
 use super::permits::Need;
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes};
+use super::services::ServicePath;
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -77,7 +80,10 @@ async fn finalize(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Pro
     request_body = ClusterUpgradeRequest,
     responses((status = 200, body = RollingUpgrade))
 )]
-async fn upgrade_cluster(State(app): State<App>, Json(request): Json<ClusterUpgradeRequest>) -> Result<JsonBody<RollingUpgrade>, Problem> {
+async fn upgrade_cluster(
+    State(app): State<App>,
+    Json(request): Json<ClusterUpgradeRequest>,
+) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     Ok(JsonBody(Box::pin(upgrade::upgrade_cluster(app.node()?, request, app.caller()?.name())).await?))
 }
@@ -90,9 +96,15 @@ async fn upgrade_cluster(State(app): State<App>, Json(request): Json<ClusterUpgr
     request_body = ServiceUpgradeRequest,
     responses((status = 200, body = RollingUpgrade))
 )]
-async fn upgrade_service(State(app): State<App>, ServicePath(service): ServicePath, Json(request): Json<ServiceUpgradeRequest>) -> Result<JsonBody<RollingUpgrade>, Problem> {
+async fn upgrade_service(
+    State(app): State<App>,
+    ServicePath(service): ServicePath,
+    Json(request): Json<ServiceUpgradeRequest>,
+) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Deploy, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::upgrade_service(app.node()?, &service, &request, app.caller()?.name())).await?))
+    Ok(JsonBody(
+        Box::pin(upgrade::upgrade_service(app.node()?, &service, &request, app.caller()?.name())).await?,
+    ))
 }
 
 /// Returns one rolling upgrade.
@@ -102,7 +114,10 @@ async fn upgrade_service(State(app): State<App>, ServicePath(service): ServicePa
     params(("number" = u32, Path)),
     responses((status = 200, body = RollingUpgrade))
 )]
-async fn show_rolling(State(app): State<App>, NumberPath(id): NumberPath) -> Result<JsonBody<RollingUpgrade>, Problem> {
+async fn show_rolling(
+    State(app): State<App>,
+    NumberPath(id): NumberPath,
+) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     Ok(JsonBody(Box::pin(upgrade::show(app.node()?, id)).await?))
 }
@@ -116,7 +131,10 @@ async fn show_rolling(State(app): State<App>, NumberPath(id): NumberPath) -> Res
     request_body = UpgradeActionRequest,
     responses((status = 200, body = RollingUpgrade))
 )]
-async fn intervene(State(app): State<App>, Json(request): Json<UpgradeActionRequest>) -> Result<JsonBody<RollingUpgrade>, Problem> {
+async fn intervene(
+    State(app): State<App>,
+    Json(request): Json<UpgradeActionRequest>,
+) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     Ok(JsonBody(Box::pin(upgrade::intervene(app.node()?, None, request.action, app.caller()?.name())).await?))
 }
@@ -129,9 +147,16 @@ async fn intervene(State(app): State<App>, Json(request): Json<UpgradeActionRequ
     request_body = UpgradeActionRequest,
     responses((status = 200, body = RollingUpgrade))
 )]
-async fn intervene_in_service(State(app): State<App>, ServicePath(service): ServicePath, Json(request): Json<UpgradeActionRequest>) -> Result<JsonBody<RollingUpgrade>, Problem> {
+async fn intervene_in_service(
+    State(app): State<App>,
+    ServicePath(service): ServicePath,
+    Json(request): Json<UpgradeActionRequest>,
+) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Deploy, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::intervene(app.node()?, Some(&service), request.action, app.caller()?.name())).await?))
+    Ok(JsonBody(
+        Box::pin(upgrade::intervene(app.node()?, Some(&service), request.action, app.caller()?.name()))
+            .await?,
+    ))
 }
 
 /// Returns the nodes that an external manager may restart now.
@@ -141,7 +166,10 @@ async fn intervene_in_service(State(app): State<App>, ServicePath(service): Serv
     params(UpgradeStepQuery),
     responses((status = 200, body = UpgradeStep))
 )]
-async fn next_step(State(app): State<App>, Params(query): Params<UpgradeStepQuery>) -> Result<JsonBody<UpgradeStep>, Problem> {
+async fn next_step(
+    State(app): State<App>,
+    Params(query): Params<UpgradeStepQuery>,
+) -> Result<JsonBody<UpgradeStep>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     Ok(JsonBody(Box::pin(upgrade::next_step(app.node()?, query.node.as_deref())).await?))
 }

@@ -131,7 +131,7 @@ impl Server {
         listeners.spawn(retention::run(Arc::clone(&node), stopped));
         listeners
             .spawn(server::recovery::run(Arc::clone(&backup), reached(phase.subscribe(), Phase::Draining)));
-listeners.spawn(server::upgrade::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Draining)));
+        listeners.spawn(server::upgrade::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Draining)));
         listeners.spawn(backup.run(reached(phase.subscribe(), Phase::Stopped)));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(queued::run(Arc::clone(&node), stopped));

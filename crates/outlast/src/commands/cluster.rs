@@ -162,7 +162,7 @@ impl Cluster {
             Self::CreateCa(new) => new.run(global),
             Self::InstallCa(take) => take.run(global),
             Self::Recover(recover) => recover.run(global),
-Self::Upgrade(upgrade) => ask(upgrade.run(global)),
+            Self::Upgrade(upgrade) => ask(upgrade.run(global)),
             Self::Plan => ask(plan::run(global)),
             Self::Restore(restore) => ask(restore.run(global)),
             Self::Apply(apply) => ask(apply.run(global)),

@@ -37,7 +37,10 @@ fn failed(binaries: &Binaries, error: &io::Error) -> Failed {
 pub(super) fn run(binaries: &Binaries) -> Result<Option<Exit>, Failed> {
     let launch = || -> io::Result<Option<Exit>> {
         if child_hash().is_some() {
-            return std::thread::Builder::new().name("launcher-watch".to_owned()).spawn(die_with_launcher).map(|_| None);
+            return std::thread::Builder::new()
+                .name("launcher-watch".to_owned())
+                .spawn(die_with_launcher)
+                .map(|_| None);
         }
         if binaries.selection()?.is_none() {
             return Ok(None);
@@ -59,7 +62,9 @@ pub(super) fn restart(binaries: &Binaries) -> Result<Exit, Failed> {
         return Ok(Exit::Done);
     }
     let error = match selection(binaries) {
-        Ok(it) => std::process::Command::new(binaries.path(&it.installed)).args(std::env::args_os().skip(1)).exec(),
+        Ok(it) => {
+            std::process::Command::new(binaries.path(&it.installed)).args(std::env::args_os().skip(1)).exec()
+        }
         Err(error) => error,
     };
     Err(failed(binaries, &error))
@@ -76,7 +81,8 @@ async fn supervise(binaries: &Binaries) -> io::Result<Option<Exit>> {
     let (own, mut current) = (binaries.running().await?, selection(binaries)?);
     if current.installed != own {
         note("the installed binary has changed; it replaces the one that `outlast cluster upgrade` selected");
-        current = Selection { installed: own.to_owned(), selected: own.to_owned(), trial: None, failure: None };
+        current =
+            Selection { installed: own.to_owned(), selected: own.to_owned(), trial: None, failure: None };
         binaries.store(&current)?;
     }
     let mut signals = Signals::install()?;
@@ -97,7 +103,8 @@ async fn supervise(binaries: &Binaries) -> io::Result<Option<Exit>> {
             return exit_of(ended?).map(Some);
         };
         let cause = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
-        let reason = format!("the launcher reverted binary {:.12} ({cause}); see the node's log", current.selected);
+        let reason =
+            format!("the launcher reverted binary {:.12} ({cause}); see the node's log", current.selected);
         note(&format!("{}: {reason}", codes::UPGRADE_FAILED));
         let failure = Some(Failure { attempt: trial.attempt, reason });
         current = Selection { installed: after.installed, selected: trial.fallback, trial: None, failure };
@@ -129,11 +136,19 @@ impl Signals {
             // Ignored as in the server. The handler outlives the stream.
             drop(signal(SignalKind::hangup())?);
         }
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())?, is_stopping: false })
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            is_stopping: false,
+        })
     }
 }
 
-async fn run_child(binaries: &Binaries, current: &Selection, signals: &mut Signals) -> io::Result<ExitStatus> {
+async fn run_child(
+    binaries: &Binaries,
+    current: &Selection,
+    signals: &mut Signals,
+) -> io::Result<ExitStatus> {
     let mut command = tokio::process::Command::new(binaries.path(&current.selected));
     command.args(std::env::args_os().skip(1)).env(CHILD_VARIABLE, &current.selected);
     // In its own process group, so that Ctrl-C reaches it once and not twice.

@@ -37,8 +37,8 @@ enum Stopped {
 pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     let binaries = launcher::binaries(&loaded.config);
     if let Some(exit) = launcher::run(&binaries)? {
- return Ok(exit);
-}
+        return Ok(exit);
+    }
     let data = loaded.config.node.data_dir.clone();
     server::node::cluster::location::restore(&Platform::real().disk, &mut loaded)
         .map_err(|refusal| crate::commands::cluster::failed(&data.display().to_string(), &refusal))?;
@@ -53,9 +53,9 @@ pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
     // Remaining tasks have already had their grace period.
     runtime.shutdown_timeout(Duration::from_secs(1));
     match ended? {
-Stopped::Exit(exit) => Ok(exit),
-Stopped::Restart => launcher::restart(&binaries),
-}
+        Stopped::Exit(exit) => Ok(exit),
+        Stopped::Restart => launcher::restart(&binaries),
+    }
 }
 
 async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) -> Result<Stopped, Failed> {

@@ -59,7 +59,8 @@ struct Agent<'a> {
 pub async fn run(node: &Node, binaries: &Binaries) {
     let failure = Mutex::new(binaries.selection().ok().flatten().and_then(|it| it.failure));
     let agent = &Agent { node, binaries, is_stopping: AtomicBool::new(false), failure };
-    let respond = |_: NodeId, body: Bytes| async move { Bytes::from(agent.report(&body).await.unwrap_or_default()) };
+    let respond =
+        |_: NodeId, body: Bytes| async move { Bytes::from(agent.report(&body).await.unwrap_or_default()) };
     tokio::select! {
         biased;
         () = node.gateway().serve_calls(SERVICE, respond) => std::future::pending::<()>().await,
@@ -93,7 +94,10 @@ impl Agent<'_> {
                 tracing::warn!(code = codes::UPGRADE_BINARY_REJECTED.id, %error, "cannot update the launcher's files");
             }
             let attempt = attempt(upgrade);
-            if !upgrade.is_active() || upgrade.is_external() || self.failure().is_some_and(|it| it.attempt == attempt) {
+            if !upgrade.is_active()
+                || upgrade.is_external()
+                || self.failure().is_some_and(|it| it.attempt == attempt)
+            {
                 continue;
             }
             match Box::pin(self.switch(upgrade)).await {
@@ -101,7 +105,8 @@ impl Agent<'_> {
                 Ok(false) => {}
                 Err(error) => {
                     let reason = format!("cannot install the binary: {error}");
-                    *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(Failure { attempt, reason });
+                    *self.failure.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Some(Failure { attempt, reason });
                 }
             }
             self.is_stopping.store(false, Ordering::SeqCst);
@@ -121,7 +126,9 @@ impl Agent<'_> {
         // `control::upgrade` explains why this precedes the second read.
         self.is_stopping.store(true, Ordering::SeqCst);
         let is_unchanged = |it: &Upgrade| {
-            attempt(it) == attempt(upgrade) && it.progress.batch == upgrade.progress.batch && restart_due(it, me, running).is_some()
+            attempt(it) == attempt(upgrade)
+                && it.progress.batch == upgrade.progress.batch
+                && restart_due(it, me, running).is_some()
         };
         if !node.upgrades().await.is_ok_and(|all| all.iter().any(is_unchanged)) {
             return Ok(false);

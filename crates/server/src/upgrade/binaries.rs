@@ -118,7 +118,8 @@ impl Binaries {
     /// Records that this binary has reached the catalog, and drops what `upgrade` no longer needs.
     pub(super) fn confirm(&self, upgrade: &Upgrade) -> io::Result<()> {
         let Some(before) = self.selection()? else { return Ok(()) };
-        let trial = before.trial.clone().filter(|_| upgrade.is_active()).map(|it| Trial { timeout_ms: None, ..it });
+        let trial =
+            before.trial.clone().filter(|_| upgrade.is_active()).map(|it| Trial { timeout_ms: None, ..it });
         if trial != before.trial {
             self.store(&Selection { trial, ..before.clone() })?;
         }
@@ -140,7 +141,8 @@ impl Binaries {
         let dir = self.source_dir.as_ref().ok_or_else(|| {
             io::Error::other("upgrade.binary_dir is not set, so this node does not replace its own binary")
         })?;
-        let is_allowed = |path: &PathBuf| path.is_file() && fs::canonicalize(dir).is_ok_and(|dir| path.starts_with(dir));
+        let is_allowed =
+            |path: &PathBuf| path.is_file() && fs::canonicalize(dir).is_ok_and(|dir| path.starts_with(dir));
         fs::canonicalize(dir.join(source)).ok().filter(is_allowed).ok_or_else(|| {
             io::Error::other(format!("{source:?} is not a file in upgrade.binary_dir ({})", dir.display()))
         })

@@ -33,7 +33,8 @@ async fn drive(node: &Node) {
             let upgraded = members.iter().filter(|it| it.upgraded).count();
             node.metrics().upgrades.set(view::state(current).as_str(), upgraded, members.len() - upgraded);
         }
-        let running = upgrades.iter().find(|it| it.is_active() && !it.progress.paused && node.leads_catalog());
+        let running =
+            upgrades.iter().find(|it| it.is_active() && !it.progress.paused && node.leads_catalog());
         // Time without observations must count neither as healthy nor as unhealthy.
         let Some(upgrade) = running else {
             controller = Controller::default();
@@ -55,7 +56,12 @@ async fn step(node: &Node, controller: &mut Controller, upgrade: &Upgrade) -> Re
 }
 
 /// Proposes new progress. A change of state is audited under the name `by`.
-pub(super) async fn store(node: &Node, before: &Upgrade, progress: Progress, by: &str) -> Result<Upgrade, HubError> {
+pub(super) async fn store(
+    node: &Node,
+    before: &Upgrade,
+    progress: Progress,
+    by: &str,
+) -> Result<Upgrade, HubError> {
     let after = Upgrade { progress: progress.clone(), ..before.clone() };
     let (id, state, summary) = (after.id, view::state(&after), view::summary(&after));
     let update = UpdateUpgrade { id, revision: before.revision, progress, summary: summary.clone() };

@@ -40,7 +40,8 @@ impl<'a> Feed<'a> {
         }
         self.version = self.known.borrow().charter.upgrades_version;
         let upgrades = Box::pin(self.node.upgrades()).await.ok();
-        self.is_polling = upgrades.as_ref().is_none_or(|all| all.iter().any(|it| it.is_active() && !it.progress.paused));
+        self.is_polling =
+            upgrades.as_ref().is_none_or(|all| all.iter().any(|it| it.is_active() && !it.progress.paused));
         upgrades
     }
 }

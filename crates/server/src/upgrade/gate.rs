@@ -37,7 +37,8 @@ pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, U
         // Restarting a node that is already down harms nothing.
         let error = health::first_error(node, &layout, &policy, &Scope::Cluster).await?;
         let blocker = unsafe_stop.or(error).filter(|_| !layout.absent.is_silent(only.id));
-        return Ok(blocker.map_or_else(|| allow(Kind::Restart, vec![only.name.clone()]), |why| answer(Kind::Wait, why)));
+        return Ok(blocker
+            .map_or_else(|| allow(Kind::Restart, vec![only.name.clone()]), |why| answer(Kind::Wait, why)));
     }
     let last = upgrades.iter().rfind(|it| it.is_cluster()).ok_or_else(|| {
         let detail = "no upgrade of Outlast was started; run `outlast cluster upgrade --external`, or pass --node to check one restart";

@@ -17,7 +17,9 @@ pub(super) async fn evaluate(node: &Node, layout: &Layout, upgrade: &Upgrade, sc
         Err(why) => Verdict::Unknown(why.to_string()),
         Ok(Some(error)) => Verdict::Unhealthy(error),
         // Queries would wait for the elections that the restart causes. Failures are counted afterwards.
-        Ok(None) if upgrade.is_cluster() && matches!(upgrade.progress.stage(), Stage::Drain | Stage::Replace) => {
+        Ok(None)
+            if upgrade.is_cluster() && matches!(upgrade.progress.stage(), Stage::Drain | Stage::Replace) =>
+        {
             Verdict::Unknown("nodes are restarting".to_owned())
         }
         Ok(None) => Box::pin(workload::evaluate(node, layout, upgrade, scope)).await,
@@ -25,7 +27,12 @@ pub(super) async fn evaluate(node: &Node, layout: &Layout, upgrade: &Upgrade, sc
 }
 
 /// Describes a finding that violates the policy. A service answers only for its hub and for reports on the cluster.
-pub(super) async fn first_error(node: &Node, layout: &Layout, policy: &Policy, scope: &Scope) -> Result<Option<String>, Unavailable> {
+pub(super) async fn first_error(
+    node: &Node,
+    layout: &Layout,
+    policy: &Policy,
+    scope: &Scope,
+) -> Result<Option<String>, Unavailable> {
     let reports = Box::pin(node.reports()).await?;
     let (changing, led) = (std::collections::BTreeSet::new(), layout.leaders.keys().copied().collect());
     let mut found = health::observed(layout.cluster(&changing), &led);
@@ -46,7 +53,8 @@ pub(super) async fn first_error(node: &Node, layout: &Layout, policy: &Policy, s
     if verdicts.get(&health::Subject::from(Kind::Cluster)).is_none_or(|it| it.health != Health::Error) {
         return Ok(None);
     }
-    let findings = verdicts.iter().flat_map(|(subject, it)| it.findings.iter().map(move |finding| (subject, finding)));
+    let findings =
+        verdicts.iter().flat_map(|(subject, it)| it.findings.iter().map(move |finding| (subject, finding)));
     Ok(findings.max_by_key(|(_, finding)| finding.health).map(|(subject, finding)| {
         let subject = match subject.kind() {
             Kind::Cluster => "the cluster".to_owned(),

@@ -24,13 +24,20 @@ pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, UpgradeError> 
 }
 
 /// Applies an action to the last upgrade of `service`, or else to the current upgrade.
-pub async fn intervene(node: &Node, service: Option<&str>, action: UpgradeAction, by: &str) -> Result<RollingUpgrade, UpgradeError> {
+pub async fn intervene(
+    node: &Node,
+    service: Option<&str>,
+    action: UpgradeAction,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
     let upgrades = node.upgrades().await?;
     let chosen = match service {
         Some(name) => upgrades.iter().rfind(|it| !it.is_cluster() && it.service == name),
         None => view::current(&upgrades),
     };
-    let upgrade = chosen.ok_or_else(|| Refused(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned()))?;
+    let upgrade = chosen.ok_or_else(|| {
+        Refused(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned())
+    })?;
     let request = match action {
         UpgradeAction::Pause => Request::Pause,
         UpgradeAction::Resume => Request::Resume,
@@ -66,7 +73,9 @@ pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, UpgradeErr
 /// A node may have been reverted or replaced since its turn.
 async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), UpgradeError> {
     let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await;
-    for member in upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node)) {
+    for member in
+        upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node))
+    {
         if !seen.processes.get(&member.node).is_some_and(|it| upgrade.is_desired(member, &it.version)) {
             let detail = format!("{} does not respond or does not run the new binary", member.name);
             return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
@@ -76,7 +85,12 @@ async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), Upgrad
 }
 
 /// Tries again whenever the catalog leader has advanced the upgrade in between.
-async fn submit(node: &Node, mut upgrade: Upgrade, request: Request, by: &str) -> Result<Upgrade, UpgradeError> {
+async fn submit(
+    node: &Node,
+    mut upgrade: Upgrade,
+    request: Request,
+    by: &str,
+) -> Result<Upgrade, UpgradeError> {
     let title = view::title(&upgrade);
     let refused = |why: &str| Refused(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
     loop {
@@ -88,7 +102,13 @@ async fn submit(node: &Node, mut upgrade: Upgrade, request: Request, by: &str) -
             Err(HubError::Barred(Refusal::PlanOutdated)) => {}
             stored => return Ok(stored?),
         }
-        let newer = node.upgrades().await?.into_iter().find(|it| it.id == upgrade.id && it.revision > upgrade.revision);
-        upgrade = newer.ok_or_else(|| refused("cannot be rolled back: the service or the cluster version has changed since"))?;
+        let newer = node
+            .upgrades()
+            .await?
+            .into_iter()
+            .find(|it| it.id == upgrade.id && it.revision > upgrade.revision);
+        upgrade = newer.ok_or_else(|| {
+            refused("cannot be rolled back: the service or the cluster version has changed since")
+        })?;
     }
 }

@@ -57,8 +57,18 @@ pub(super) fn check_unblocked(upgrades: &[Upgrade], upgrade: &Upgrade) -> Result
 }
 
 /// The next upgrade, without its target and members.
-async fn draft(node: &Node, service: &str, policy: &UpgradePolicy, by: &str) -> Result<Upgrade, UpgradeError> {
-    let mut upgrade = Upgrade { service: service.to_owned(), policy: parse_policy(policy)?, by: by.to_owned(), ..Upgrade::default() };
+async fn draft(
+    node: &Node,
+    service: &str,
+    policy: &UpgradePolicy,
+    by: &str,
+) -> Result<Upgrade, UpgradeError> {
+    let mut upgrade = Upgrade {
+        service: service.to_owned(),
+        policy: parse_policy(policy)?,
+        by: by.to_owned(),
+        ..Upgrade::default()
+    };
     if !node.has_edition(UPGRADES_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
@@ -69,7 +79,11 @@ async fn draft(node: &Node, service: &str, policy: &UpgradePolicy, by: &str) -> 
 }
 
 /// Starts a rolling upgrade of Outlast.
-pub async fn upgrade_cluster(node: &Node, request: ClusterUpgradeRequest, by: &str) -> Result<RollingUpgrade, UpgradeError> {
+pub async fn upgrade_cluster(
+    node: &Node,
+    request: ClusterUpgradeRequest,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
     let mut upgrade = draft(node, "", &request.policy, by).await?;
     upgrade.binary = request.binary.unwrap_or_default();
     if upgrade.is_external() != (request.external == Some(true)) || upgrade.binary.len() > PATH_BYTES_MAX {
@@ -86,7 +100,10 @@ pub async fn upgrade_cluster(node: &Node, request: ClusterUpgradeRequest, by: &s
     inspect_binaries(node, &layout, &mut upgrade).await?;
     let seen = observe::of_cluster(node, &layout, &upgrade).await;
     if seen.members.iter().all(|it| it.previous == upgrade.target) {
-        return Err(Refused(&codes::UPGRADE_BINARY_REJECTED, "every node already runs this binary".to_owned()));
+        return Err(Refused(
+            &codes::UPGRADE_BINARY_REJECTED,
+            "every node already runs this binary".to_owned(),
+        ));
     }
     if let Some(set) = seen.voters.iter().find(|set| !set.is_redundant() && !upgrade.policy.allow_downtime) {
         let detail = format!(
@@ -108,11 +125,16 @@ async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -
     let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, question.clone(), INSPECT_WAIT)).collect();
     for (id, report) in ids.into_iter().zip(join_all(calls).await) {
         let name = observe::member(layout, id).name;
-        let report = report.ok_or_else(|| Refused(&codes::UPGRADE_UNSAFE, format!("{name} does not respond; start it or remove it")))?;
+        let report = report.ok_or_else(|| {
+            Refused(&codes::UPGRADE_UNSAFE, format!("{name} does not respond; start it or remove it"))
+        })?;
         let rejected = |why: String| Refused(&codes::UPGRADE_BINARY_REJECTED, format!("on {name}: {why}"));
         let Some(hash) = report.inspected.transpose().map_err(rejected)? else { continue };
         if !upgrade.target.is_empty() && upgrade.target != hash {
-            return Err(rejected(format!("the binary has SHA-256 {hash}, but {} on other nodes", upgrade.target)));
+            return Err(rejected(format!(
+                "the binary has SHA-256 {hash}, but {} on other nodes",
+                upgrade.target
+            )));
         }
         upgrade.target = hash;
     }
@@ -120,14 +142,24 @@ async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -
 }
 
 /// Starts a rolling upgrade of a hosted service.
-pub async fn upgrade_service(node: &Node, name: &str, request: &ServiceUpgradeRequest, by: &str) -> Result<RollingUpgrade, UpgradeError> {
+pub async fn upgrade_service(
+    node: &Node,
+    name: &str,
+    request: &ServiceUpgradeRequest,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
     let service = node.services().await?.into_iter().find(|it| it.name == name && it.deleted.is_none());
-    let service = service.ok_or_else(|| Refused(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted")))?;
+    let service = service.ok_or_else(|| {
+        Refused(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
+    })?;
     let mut upgrade = draft(node, name, &request.policy, by).await?;
     let current = service.definition().cloned().unwrap_or_default();
     let definition = hosting::definition::merge(&current, &request.run)?;
     if definition.hub != current.hub {
-        let detail = format!("an upgrade cannot move service {name} away from task hub {}; create another service", current.hub);
+        let detail = format!(
+            "an upgrade cannot move service {name} away from task hub {}; create another service",
+            current.hub
+        );
         return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
     }
     let layout = Box::pin(node.layout()).await?;
@@ -139,15 +171,27 @@ pub async fn upgrade_service(node: &Node, name: &str, request: &ServiceUpgradeRe
     let seen = observe::of_service(node, &layout, &upgrade, &service).await;
     update_members(&mut upgrade.progress, &seen.members);
     measure(node, &layout, &mut upgrade, &Scope::of(&service)).await?;
-    upgrade.baseline.unready = seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
-    let change = ChangeService { definition: Some(Box::new(definition)), ..ChangeService::of(&service, ServiceAction::Update) };
+    upgrade.baseline.unready =
+        seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
+    let change = ChangeService {
+        definition: Some(Box::new(definition)),
+        ..ChangeService::of(&service, ServiceAction::Update)
+    };
     begin(node, Box::new(BeginUpgrade { upgrade, change: Some(change) }), request.dry_run).await
 }
 
 /// Requires good health, and records the baseline and the start time.
-async fn measure(node: &Node, layout: &Layout, upgrade: &mut Upgrade, scope: &Scope) -> Result<(), UpgradeError> {
+async fn measure(
+    node: &Node,
+    layout: &Layout,
+    upgrade: &mut Upgrade,
+    scope: &Scope,
+) -> Result<(), UpgradeError> {
     if let Some(error) = health::first_error(node, layout, &upgrade.policy, scope).await? {
-        return Err(Refused(&codes::UPGRADE_UNSAFE, format!("the health policy is already violated by {error}")));
+        return Err(Refused(
+            &codes::UPGRADE_UNSAFE,
+            format!("the health policy is already violated by {error}"),
+        ));
     }
     upgrade.baseline = workload::baseline(node, layout, scope).await?;
     upgrade.began = now(node).into();
@@ -155,12 +199,18 @@ async fn measure(node: &Node, layout: &Layout, upgrade: &mut Upgrade, scope: &Sc
     Ok(())
 }
 
-async fn begin(node: &Node, command: Box<BeginUpgrade>, dry_run: bool) -> Result<RollingUpgrade, UpgradeError> {
+async fn begin(
+    node: &Node,
+    command: Box<BeginUpgrade>,
+    dry_run: bool,
+) -> Result<RollingUpgrade, UpgradeError> {
     let planned = view::describe(&command.upgrade);
     if dry_run {
         return Ok(RollingUpgrade { state: UpgradeState::Planned, ..planned });
     }
-    match Box::pin(node.change_catalog("", audited(&planned.started_by, Command::BeginUpgrade(command)))).await {
+    match Box::pin(node.change_catalog("", audited(&planned.started_by, Command::BeginUpgrade(command))))
+        .await
+    {
         Ok(_) => Ok(planned),
         Err(HubError::Barred(Refusal::PlanOutdated)) => {
             let detail = "another upgrade or a change of the service began at the same time";

@@ -25,7 +25,8 @@ pub(super) fn state(upgrade: &Upgrade) -> UpgradeState {
 }
 
 pub(super) fn title(upgrade: &Upgrade) -> String {
-    let subject = if upgrade.is_cluster() { "Outlast".to_owned() } else { format!("service {}", upgrade.service) };
+    let subject =
+        if upgrade.is_cluster() { "Outlast".to_owned() } else { format!("service {}", upgrade.service) };
     format!("upgrade {} of {subject}", upgrade.id)
 }
 
@@ -41,7 +42,8 @@ pub(super) fn summary(upgrade: &Upgrade) -> String {
 fn policy_text(upgrade: &Upgrade) -> String {
     let Policy { max_failed, max_stuck, max_restarts, max_unhealthy_percent, .. } = upgrade.policy;
     let policy = &upgrade.policy;
-    let [observe, ready, unhealthy] = [policy.observe_ms, policy.timeout_ms, policy.unhealthy_ms].map(Duration::from_millis);
+    let [observe, ready, unhealthy] =
+        [policy.observe_ms, policy.timeout_ms, policy.unhealthy_ms].map(Duration::from_millis);
     let mut text = format!(
         "observe {observe:?}, ready timeout {ready:?}, unhealthy timeout {unhealthy:?}, max failed {max_failed}, \
          max stuck {max_stuck}, max unhealthy {max_unhealthy_percent}%"

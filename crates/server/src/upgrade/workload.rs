@@ -58,7 +58,8 @@ pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Res
     Ok(Baseline {
         failed_per_hour: found.failed,
         stuck: found.stuck,
-        requires_workers: (found.has_workers || *scope == Scope::Cluster) && found.unserved.len() <= UNSERVED_MAX,
+        requires_workers: (found.has_workers || *scope == Scope::Cluster)
+            && found.unserved.len() <= UNSERVED_MAX,
         unserved: found.unserved.into_iter().take(UNSERVED_MAX).collect(),
         unready: Vec::new(),
     })
@@ -77,18 +78,32 @@ fn compare(upgrade: &Upgrade, found: &Sample, elapsed: Duration) -> Verdict {
     let usual = baseline.failed_per_hour.saturating_mul(2 * elapsed.as_secs()) / HOUR.as_secs();
     let (failed, allowed) = (found.failed, usual + u64::from(policy.max_failed));
     if failed > allowed {
-        return Verdict::Failed(format!("{failed} orchestration instances failed, and the policy allows {allowed}"));
+        return Verdict::Failed(format!(
+            "{failed} orchestration instances failed, and the policy allows {allowed}"
+        ));
     }
     let (stuck, allowed) = (found.stuck, baseline.stuck + u64::from(policy.max_stuck));
     if stuck > allowed {
-        return Verdict::Unhealthy(format!("{stuck} orchestration instances are stuck, and the policy allows {allowed}"));
+        return Verdict::Unhealthy(format!(
+            "{stuck} orchestration instances are stuck, and the policy allows {allowed}"
+        ));
     }
-    let retired = found.unserved.iter().find(|it| baseline.requires_workers && !baseline.unserved.contains(*it));
-    let problem = if upgrade.is_cluster() { "has an instance that is not ready" } else { "is still in use, but no worker runs it" };
+    let retired =
+        found.unserved.iter().find(|it| baseline.requires_workers && !baseline.unserved.contains(*it));
+    let problem = if upgrade.is_cluster() {
+        "has an instance that is not ready"
+    } else {
+        "is still in use, but no worker runs it"
+    };
     retired.map_or(Verdict::Healthy, |work| Verdict::Unhealthy(format!("{work} {problem}")))
 }
 
-async fn sample(node: &Node, layout: &Layout, scope: &Scope, since: Timestamp) -> Result<Sample, Unavailable> {
+async fn sample(
+    node: &Node,
+    layout: &Layout,
+    scope: &Scope,
+    since: Timestamp,
+) -> Result<Sample, Unavailable> {
     let mut failed = Search::by_status(|status, _| status == StatusName::Failed);
     failed.attributes.updated = Period::new(Some(since), None);
     let (stuck, mut found) = (Search::by_status(|_, is_stuck| is_stuck), Sample::default());
@@ -103,7 +118,11 @@ async fn sample(node: &Node, layout: &Layout, scope: &Scope, since: Timestamp) -
     }
     if *scope == Scope::Cluster {
         for service in node.services().await? {
-            if Box::pin(hosting::instances(node, &service)).await.iter().any(|it| it.state != ServiceInstanceState::Ready) {
+            if Box::pin(hosting::instances(node, &service))
+                .await
+                .iter()
+                .any(|it| it.state != ServiceInstanceState::Ready)
+            {
                 found.unserved.insert(format!("service {}", service.name));
             }
         }
@@ -121,11 +140,20 @@ async fn count(hub: &Hub, search: &Search) -> Result<u64, Unavailable> {
 }
 
 /// Finds waiting work, and open instances, that workers do not accept or keep abandoning.
-async fn add_unserved(node: &Node, layout: &Layout, hub: &Arc<Hub>, found: &mut Sample) -> Result<(), Unavailable> {
+async fn add_unserved(
+    node: &Node,
+    layout: &Layout,
+    hub: &Arc<Hub>,
+    found: &mut Sample,
+) -> Result<(), Unavailable> {
     for report in node.work_reports(std::slice::from_ref(hub)).await {
         found.has_workers |= !report.workers.is_empty();
-        found.unserved.extend(report.untaken.iter().map(|it| describe(it.kind.into(), &it.name, &it.version)));
-        found.unserved.extend(report.abandoned.iter().map(|it| describe(it.kind.into(), &it.name, &it.version)));
+        found
+            .unserved
+            .extend(report.untaken.iter().map(|it| describe(it.kind.into(), &it.name, &it.version)));
+        found
+            .unserved
+            .extend(report.abandoned.iter().map(|it| describe(it.kind.into(), &it.name, &it.version)));
     }
     let lease = hub.lease().borrow().clone();
     if let Some(lease) = lease {
@@ -144,7 +172,11 @@ fn describe(kind: NeededKind, name: &str, version: &str) -> String {
         NeededKind::Activity => "activity",
         NeededKind::Entity => "entity",
     };
-    if version.is_empty() { format!("{kind} {name:.200}") } else { format!("{kind} {name:.200} version {version:.50}") }
+    if version.is_empty() {
+        format!("{kind} {name:.200}")
+    } else {
+        format!("{kind} {name:.200} version {version:.50}")
+    }
 }
 
 #[cfg(test)]
@@ -154,7 +186,8 @@ mod tests {
     #[test]
     fn only_problems_beyond_the_baseline_count() {
         let unserved = vec!["activity old".to_owned()];
-        let baseline = Baseline { failed_per_hour: 60, stuck: 3, requires_workers: true, unserved, unready: Vec::new() };
+        let baseline =
+            Baseline { failed_per_hour: 60, stuck: 3, requires_workers: true, unserved, unready: Vec::new() };
         let upgrade = Upgrade { baseline, ..Upgrade::default() };
         let verdict = |failed, stuck, work: &str| {
             let found = Sample { failed, stuck, has_workers: true, unserved: [work.to_owned()].into() };

@@ -12,7 +12,7 @@ const FAULTS: &str = "docs/reference/fault-matrix.md";
 /// Each mark is reached somewhere, and each mark that the page on faults names is one.
 pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
     let lists = repository.texts.get(MARKS).map_or("", String::as_str);
-    let marks: BTreeSet<_> = ["PARTITIONS", "WHOLE", "FLAPPING", "BACKUPS", "RECOVERIES"]
+    let marks: BTreeSet<_> = ["PARTITIONS", "WHOLE", "FLAPPING", "UPGRADES", "BACKUPS", "RECOVERIES"]
         .into_iter()
         .flat_map(|name| listed(lists, name))
         .collect();

@@ -129,7 +129,7 @@ impl Service {
                 let request = api::scale_service(&name, &api::ServiceScale { instances, labels });
                 wait.until_ready(&client, client.send(request).await?, global).await?
             }
-Self::Upgrade(upgrade) => return upgrade.run(global).await,
+            Self::Upgrade(upgrade) => return upgrade.run(global).await,
             Self::Logs(logs) => return logs.run(&client, global).await,
             Self::Restart { name, node, timeout } => {
                 wait::restart(&client, &name, node.as_deref(), timeout, global).await?

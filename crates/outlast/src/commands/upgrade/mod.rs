@@ -74,7 +74,9 @@ impl Upgrade {
         let client = Client::of(global);
         let (action, Followed { target, no_wait }) = match self {
             Self::Status { id: None } => return show_status(api::show_upgrade(), global).await,
-            Self::Status { id: Some(id) } => return progress::show(&client.send(api::show_rolling_upgrade(id)).await?, global),
+            Self::Status { id: Some(id) } => {
+                return progress::show(&client.send(api::show_rolling_upgrade(id)).await?, global);
+            }
             Self::Hold => return show_status(api::hold_upgrade(), global).await,
             Self::Finalize { consent } => {
                 consent.check("finalize the upgrade, after which the previous release cannot run")?;
@@ -105,7 +107,8 @@ async fn show_status(request: api::Request<api::UpgradeStatus>, global: &Global)
         output::print("\n")?;
         output::show_list(&status, "upgrades", &status.upgrades, progress::COLUMNS, global)?;
     }
-    let is_open = |state| !matches!(state, UpgradeState::Completed | UpgradeState::RolledBack | UpgradeState::Aborted);
+    let is_open =
+        |state| !matches!(state, UpgradeState::Completed | UpgradeState::RolledBack | UpgradeState::Aborted);
     if let Some(open) = status.upgrades.iter().find(|it| is_open(it.state)) {
         progress::hint(open, global);
         return Ok(Exit::Done);

@@ -33,14 +33,18 @@ impl Next {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
         let (query, started) = (api::UpgradeStepQuery { node: self.node }, Instant::now());
         let waiting = |step: &UpgradeStep| {
-            (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout).then(|| step.detail.clone())
+            (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout)
+                .then(|| step.detail.clone())
         };
         let step = follow_job(client, || api::next_upgrade_step(&query), waiting, global).await?;
         output::show(&step, FIELDS, global)?;
         let code = match step.action {
             UpgradeStepKind::Wait => &codes::UPGRADE_UNSAFE,
             UpgradeStepKind::Stop => &codes::UPGRADE_FAILED,
-            UpgradeStepKind::Upgrade | UpgradeStepKind::Rollback | UpgradeStepKind::Restart | UpgradeStepKind::Done => {
+            UpgradeStepKind::Upgrade
+            | UpgradeStepKind::Rollback
+            | UpgradeStepKind::Restart
+            | UpgradeStepKind::Done => {
                 return Ok(Exit::Done);
             }
         };

@@ -11,7 +11,9 @@ use crate::output::{self, Column, Document, cell, column, wide};
 
 pub(super) const COLUMNS: &[Column<RollingUpgrade>] = &[
     column("UPGRADE", |it, _| cell::plain(&it.id)),
-    column("OF", |it, _| it.service.as_ref().map_or_else(|| "Outlast".to_owned(), |name| format!("service {name}"))),
+    column("OF", |it, _| {
+        it.service.as_ref().map_or_else(|| "Outlast".to_owned(), |name| format!("service {name}"))
+    }),
     column("TARGET", |it, _| format!("{:.12}", cell::plain(&it.target))),
     column("STATE", |it, _| cell::plain(&it.state)),
     column("UPGRADED", |it, _| upgraded(it)),
@@ -52,23 +54,38 @@ pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
         UpgradeState::Upgrading | UpgradeState::RollingBack if upgrade.external => {
             "get the nodes to restart with: outlast upgrade next"
         }
-        UpgradeState::Upgrading | UpgradeState::RollingBack => "the cluster continues on its own; see: outlast upgrade status",
-        UpgradeState::Paused => "continue with `outlast upgrade resume`, or go back with `outlast upgrade rollback`",
-        UpgradeState::AwaitingFinalize => "`outlast upgrade rollback` is possible until you run: outlast upgrade finalize",
-        UpgradeState::Completed | UpgradeState::RolledBack | UpgradeState::Aborted | UpgradeState::Unknown => return,
+        UpgradeState::Upgrading | UpgradeState::RollingBack => {
+            "the cluster continues on its own; see: outlast upgrade status"
+        }
+        UpgradeState::Paused => {
+            "continue with `outlast upgrade resume`, or go back with `outlast upgrade rollback`"
+        }
+        UpgradeState::AwaitingFinalize => {
+            "`outlast upgrade rollback` is possible until you run: outlast upgrade finalize"
+        }
+        UpgradeState::Completed
+        | UpgradeState::RolledBack
+        | UpgradeState::Aborted
+        | UpgradeState::Unknown => return,
     });
 }
 
 fn activity(upgrade: &RollingUpgrade) -> Option<String> {
     let busy = upgrade.nodes.iter().find(|it| !["previous", "upgraded"].contains(&it.state.as_str()));
     let stage = busy.map_or_else(|| "checking".to_owned(), |it| format!("{} domain {}", it.state, it.domain));
-    let (state, detail) = (upgrade.state.as_str().replace('_', " "), upgrade.detail.as_ref().unwrap_or(&stage));
+    let (state, detail) =
+        (upgrade.state.as_str().replace('_', " "), upgrade.detail.as_ref().unwrap_or(&stage));
     let is_running = matches!(upgrade.state, UpgradeState::Upgrading | UpgradeState::RollingBack);
     is_running.then(|| format!("{state}, {} upgraded: {detail}", upgraded(upgrade)))
 }
 
 /// Fails unless the upgrade ends in the direction that it has now.
-pub(super) async fn follow(client: &Client, started: &Document<RollingUpgrade>, no_wait: bool, global: &Global) -> Result<Exit, Failed> {
+pub(super) async fn follow(
+    client: &Client,
+    started: &Document<RollingUpgrade>,
+    no_wait: bool,
+    global: &Global,
+) -> Result<Exit, Failed> {
     if no_wait || started.external || activity(started).is_none() {
         return show(started, global);
     }

@@ -63,7 +63,11 @@ impl Rollout {
         }
     }
 
-    async fn start(&self, request: api::Request<api::RollingUpgrade>, global: &Global) -> Result<Exit, Failed> {
+    async fn start(
+        &self,
+        request: api::Request<api::RollingUpgrade>,
+        global: &Global,
+    ) -> Result<Exit, Failed> {
         let client = Client::of(global);
         let started = client.dry_if(self.dry_run).waiting(CHECK_WAIT).send(request).await?;
         progress::follow(&client, &started, self.no_wait, global).await
@@ -98,7 +102,13 @@ impl UpgradeCluster {
             consent.check(&format!("restart every node with {binary}"))?;
         }
         let policy = api::UpgradePolicy { allow_downtime: Some(allow_downtime), ..rollout.policy() };
-        let body = api::ClusterUpgradeRequest { binary, external: Some(external), sha256, policy, dry_run: rollout.dry_run };
+        let body = api::ClusterUpgradeRequest {
+            binary,
+            external: Some(external),
+            sha256,
+            policy,
+            dry_run: rollout.dry_run,
+        };
         rollout.start(api::upgrade_cluster(&body), global).await
     }
 }
@@ -121,7 +131,8 @@ impl UpgradeService {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { name, max_restarts, rollout, definition } = self;
         let policy = api::UpgradePolicy { max_restarts, ..rollout.policy() };
-        let body = api::ServiceUpgradeRequest { run: definition.into_api(), policy, dry_run: rollout.dry_run };
+        let body =
+            api::ServiceUpgradeRequest { run: definition.into_api(), policy, dry_run: rollout.dry_run };
         rollout.start(api::upgrade_service(&name, &body), global).await
     }
 }

@@ -11,10 +11,10 @@ mod certificates;
 mod exposition;
 mod hosting;
 mod hub;
-mod upgrade;
 mod lease;
 mod reference;
 mod register;
+mod upgrade;
 
 use std::fmt;
 
@@ -28,11 +28,11 @@ pub use backup::{BackupMetrics, BackupReporter};
 pub use certificates::{Certificate, CertificateMetrics};
 pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 pub use hosting::HostingMetrics;
-pub use upgrade::UpgradeMetrics;
 pub use hub::HubMetrics;
 pub use lease::{LeaseMetrics, LeaseSeen};
 pub use reference::reference_page;
 pub(crate) use register::{Described, Register};
+pub use upgrade::UpgradeMetrics;
 
 use hub::HubFamilies;
 
@@ -204,8 +204,8 @@ impl Metrics {
         register.requests(&requests);
         let leases = LeaseMetrics::default();
         register.leases(&leases);
-let upgrades = UpgradeMetrics::default();
-register.upgrades(&upgrades);
+        let upgrades = UpgradeMetrics::default();
+        register.upgrades(&upgrades);
         let certificates = CertificateMetrics::default();
         register.certificates(&certificates);
         let backups = BackupMetrics::default();
@@ -213,7 +213,19 @@ register.upgrades(&upgrades);
         let hosting = HostingMetrics::default();
         register.hosting(&hosting);
         let (registry, described) = register.finish();
-        Self { registry, described, hubs, log, partitions, requests, leases, upgrades, certificates, backups, hosting }
+        Self {
+            registry,
+            described,
+            hubs,
+            log,
+            partitions,
+            requests,
+            leases,
+            upgrades,
+            certificates,
+            backups,
+            hosting,
+        }
     }
 
     /// The handles of one task hub.

@@ -19,7 +19,9 @@ impl UpgradeMetrics {
             self.state.get_or_create(&labels).set(1);
         }
         for (version, count) in [("new", new), ("previous", previous)] {
-            self.nodes.get_or_create(&vec![("version", version.to_owned())]).set(i64::try_from(count).unwrap_or(i64::MAX));
+            self.nodes
+                .get_or_create(&vec![("version", version.to_owned())])
+                .set(i64::try_from(count).unwrap_or(i64::MAX));
         }
     }
 }
