@@ -45,6 +45,9 @@ pub struct Hub {
     pub partitions: u32,
     /// Execution mode, fixed at creation.
     pub mode: HubMode,
+    /// Whether its state is kept only in memory. Fixed at creation.
+    #[serde(default)]
+    pub volatile: bool,
     /// The failure level its partitions should survive.
     pub survive: HubSurvive,
     /// Target number of replicas per partition.
@@ -219,6 +222,9 @@ pub struct NewHub {
     /// Execution mode. Defaults to the node's `hubs.mode`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<HubMode>,
+    /// Keep the state only in memory, without backups. It may be lost when most of its nodes restart together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volatile: Option<bool>,
     /// The failure level to survive. Defaults to `host`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub survive: Option<HubSurvive>,

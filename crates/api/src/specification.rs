@@ -55,6 +55,9 @@ pub struct HubSpec {
     pub partitions: Option<u32>,
     /// Execution mode, fixed at creation.
     pub mode: Option<HubMode>,
+    /// Keep the state only in memory. Fixed at creation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volatile: Option<bool>,
     /// The failure level to survive.
     pub survive: Option<HubSurvive>,
     /// Target number of replicas per partition.

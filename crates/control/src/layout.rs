@@ -12,6 +12,7 @@ use engine::id::{HubId, Lineage, NodeId, PartitionId};
 
 /// The replication requirements of a new hub.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplicasWanted {
     /// The kind of fault domain whose loss the hub must survive.
     pub survive: Survive,
@@ -21,13 +22,22 @@ pub struct ReplicasWanted {
     pub min: Option<u32>,
     /// Accept a cluster with only one fault domain at that level.
     pub one_domain_is_fine: bool,
+    /// Keep the replicas only in memory.
+    pub volatile: bool,
     /// Placement constraints; `None` allows every node.
     pub policy: Option<PlacementPolicy>,
 }
 
 impl Default for ReplicasWanted {
     fn default() -> Self {
-        Self { survive: Survive::Host, target: None, min: None, one_domain_is_fine: false, policy: None }
+        Self {
+            survive: Survive::Host,
+            target: None,
+            min: None,
+            one_domain_is_fine: false,
+            volatile: false,
+            policy: None,
+        }
     }
 }
 

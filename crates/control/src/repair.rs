@@ -124,7 +124,11 @@ fn next_step(
     match (fault, is_placed(layout, place, key.replica)) {
         (ReplicaFault::Rot | ReplicaFault::Damaged, true) if is_needed(progress, key.replica) => None,
         (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted | ReplicaFault::Unopened, true) => {
-            let step = without(layout.placement(hub, partition)?, key.replica)?;
+            // A lost volatile replica holds nothing, and as a learner it would block its group's growth forever.
+            let is_empty =
+                fault == ReplicaFault::Unopened && layout.hubs.iter().any(|it| it.id == hub && it.volatile);
+            let others_min = if is_empty { 1 } else { OTHERS_MIN };
+            let step = eviction(layout.placement(hub, partition)?, key.replica, others_min)?;
             can_evict(layout, place, members, key.replica)
                 .then(|| vec![Action::Evict(key, step), Action::AnnounceChange])
         }
@@ -153,9 +157,13 @@ fn is_spare(placement: &PlacementView, absent: &Absent, replica: u64) -> bool {
 
 /// The command that evicts a replica. `None` if it is not placed, or too few replicas would remain.
 pub fn without(placement: &PlacementView, replica: u64) -> Option<PlaceReplicas> {
+    eviction(placement, replica, OTHERS_MIN)
+}
+
+fn eviction(placement: &PlacementView, replica: u64, others_min: usize) -> Option<PlaceReplicas> {
     let others = placement.replicas.iter().filter(|placed| placed.replica != replica);
     let nodes: Vec<u64> = others.map(|placed| placed.node.0).collect();
-    (nodes.len() >= OTHERS_MIN && nodes.len() < placement.replicas.len()).then_some(PlaceReplicas {
+    (nodes.len() >= others_min && nodes.len() < placement.replicas.len()).then_some(PlaceReplicas {
         hub: placement.hub.0,
         partition: placement.partition.0,
         version: placement.version,

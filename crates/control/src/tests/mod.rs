@@ -49,6 +49,7 @@ fn layout(holders: &[u64]) -> Layout {
         placement: PlacementPolicy::default(),
         limits: Default::default(),
         recovery: None,
+        volatile: false,
         backup: Default::default(),
         origin: None,
     };

@@ -215,6 +215,9 @@ pub struct CreateHub {
     /// The recovery policy of a restored hub. From edition 5 on.
     #[prost(message, optional, boxed, tag = "120")]
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
+    /// Whether its replicas are kept only in memory. From edition 5 on.
+    #[prost(bool, tag = "160")]
+    pub volatile: bool,
     /// The only app whose workers receive work, or empty for any. Needs an owner. From edition 5 on.
     #[prost(string, tag = "125")]
     pub app: String,

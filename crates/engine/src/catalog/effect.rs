@@ -194,6 +194,8 @@ pub struct HubView {
     pub limits: super::HubLimits,
     /// Its recovery policy, unless that is the default.
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
+    /// Whether its replicas are kept only in memory. From edition 5 on.
+    pub volatile: bool,
     /// Where it is backed up.
     pub backup: BackupConfig,
     /// The backup that it was restored from, if any.

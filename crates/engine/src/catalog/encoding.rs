@@ -72,6 +72,8 @@ pub struct WireHub {
     limits: Option<super::HubLimits>,
     #[prost(message, optional, boxed, tag = "120")]
     recovery: Option<Box<super::recovery::RecoveryPolicy>>,
+    #[prost(bool, tag = "160")]
+    volatile: bool,
     #[prost(message, optional, tag = "13")]
     backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
@@ -188,6 +190,7 @@ impl From<&HubView> for WireHub {
             placement: hub.placement.clone(),
             limits: hub.limits.if_set(),
             recovery: hub.recovery.clone(),
+            volatile: hub.volatile,
             // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             origin: hub.origin.clone(),
@@ -215,6 +218,7 @@ impl WireHub {
             placement: self.placement,
             limits: self.limits.unwrap_or_default(),
             recovery: self.recovery,
+            volatile: self.volatile,
             backup: self.backup.unwrap_or_default(),
             origin: self.origin,
         })

@@ -64,6 +64,7 @@ impl State<'_> {
             placement: command.placement.clone(),
             limits: command.limits.clone(),
             recovery: command.recovery.clone(),
+            volatile: command.volatile,
             placed: self.place_first(hub, &command.placements)?,
             backup: None,
             origin: None,

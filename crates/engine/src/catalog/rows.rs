@@ -130,6 +130,8 @@ pub(crate) struct HubRow {
     pub(crate) limits: Option<super::HubLimits>,
     #[prost(message, optional, boxed, tag = "120")]
     pub(crate) recovery: Option<Box<super::recovery::RecoveryPolicy>>,
+    #[prost(bool, tag = "160")]
+    pub(crate) volatile: bool,
 }
 
 impl Row for HubRow {}
@@ -148,6 +150,7 @@ impl HubRow {
             placement: self.placement.clone().unwrap_or_default(),
             limits: self.limits.clone().unwrap_or_default(),
             recovery: self.recovery.clone(),
+            volatile: self.volatile,
             backup: self.backup.clone().unwrap_or_default(),
             origin: self.origin.clone(),
             replicas_target: self.target(),

@@ -137,6 +137,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
         Command::RegisterNode(RegisterNode { replaces: 1.., .. }) => REJOIN_SINCE,
         Command::BeginUpgrade(_) | Command::UpdateUpgrade(_) => super::upgrade::UPGRADES_SINCE,
+        Command::CreateHub(command) if command.volatile => RECOVERY_SINCE,
         Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
         Command::MoveLease(command) if command.reason != 0 => FOLLOW_WORKERS_SINCE,
         Command::CreateHub(command) if !command.app.is_empty() => FOLLOW_WORKERS_SINCE,

@@ -109,6 +109,13 @@ impl Survivors {
     }
 }
 
+impl Refusal {
+    /// Whether the only obstacle is that no rows survive.
+    pub fn lacks_rows(self) -> bool {
+        matches!(self, Self::OnlyWitness | Self::NoData)
+    }
+}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

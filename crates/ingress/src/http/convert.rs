@@ -58,6 +58,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
             Mode::Conservative => HubMode::Conservative,
             Mode::Speculative => HubMode::Speculative,
         },
+        volatile: view.volatile,
         survive: survive(view.survive),
         replicas: view.replicas_target,
         replicas_min: view.replicas_min,

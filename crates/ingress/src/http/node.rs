@@ -168,6 +168,7 @@ impl NodeApi {
             target: new.replicas,
             min: new.replicas_min,
             one_domain_is_fine: new.one_domain_is_fine,
+            volatile: new.volatile == Some(true),
             policy: new.placement.as_ref().map(placement::to_policy),
         };
         ((partitions, mode), wanted)

@@ -141,6 +141,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::SINGLETON_HELD, StatusCode::CONFLICT),
     (&codes::TRANSACTION_CONFLICT, StatusCode::CONFLICT),
     (&codes::PROCESS_FENCED, StatusCode::CONFLICT),
+    (&codes::VOLATILE_HUB_NOT_BACKED_UP, StatusCode::CONFLICT),
     (&codes::ACTIVE_ROLE_HELD, StatusCode::CONFLICT),
     (&codes::TRANSACTION_TOO_LARGE, StatusCode::PAYLOAD_TOO_LARGE),
     (&codes::DICTIONARY_KEY_NOT_FOUND, StatusCode::NOT_FOUND),

@@ -350,6 +350,8 @@ async fn work_of_every_kind(server: &Server) -> Bench {
     bench.one_operation().await;
     let http = crate::suites::Client(server.http()[0]);
     http.call("DELETE", "/api/v1/hubs/default/dictionaries/stock/bolts", None).await;
+    let volatile = serde_json::json!({ "name": "cache", "partitions": 1, "volatile": true });
+    http.call("POST", "/api/v1/hubs", Some(volatile)).await;
     bench.start("in hand", String::new()).await;
     bench.start("waiting", String::new()).await;
     bench

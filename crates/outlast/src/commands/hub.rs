@@ -103,6 +103,9 @@ pub(crate) struct Create {
     /// be changed later [default: the server's setting]
     #[arg(long, value_parser = choice::<api::HubMode>(&["conservative", "speculative"]))]
     mode: Option<api::HubMode>,
+    /// Keep the state only in memory, without backups. It may be lost when most of its nodes restart together
+    #[arg(long)]
+    volatile: bool,
     /// Largest failure that the hub must tolerate [default: host]
     #[arg(long, value_parser = choice::<api::HubSurvive>(LEVELS))]
     survive: Option<api::HubSurvive>,
@@ -132,6 +135,7 @@ impl Create {
             name: self.name,
             partitions: self.partitions,
             mode: self.mode,
+            volatile: self.volatile.then_some(true),
             survive: self.survive,
             replicas: self.replicas,
             replicas_min: self.replicas_min,
@@ -204,7 +208,7 @@ pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
     column("HUB", |hub, _| cell::plain(&hub.name)),
     column("STATE", |hub, _| state(hub)),
     column("PARTITIONS", |hub, _| cell::plain(&hub.partitions)),
-    column("MODE", |hub, _| cell::plain(&hub.mode)),
+    column("MODE", |hub, _| cell::plain(&hub.mode) + if hub.volatile { ", volatile" } else { "" }),
     wide("OWNER", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| party(&it.site, &it.app)))),
     wide("EPOCH", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| &it.epoch))),
     wide("OWNERSHIP", |hub, _| cell::plain(&hub.owner.as_ref().map(|it| &it.ownership))),

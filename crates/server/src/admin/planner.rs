@@ -169,6 +169,7 @@ async fn create<C: PlanContext>(
         name: name.to_owned(),
         partitions: wanted.partitions,
         mode: wanted.mode,
+        volatile: wanted.volatile,
         survive: wanted.survive,
         replicas: wanted.replicas,
         replicas_min: wanted.replicas_min,
@@ -181,6 +182,7 @@ async fn create<C: PlanContext>(
     layout.planned.extend(hub.placements.iter().cloned());
     let mut detail = format!("{} partitions", hub.partitions);
     detail.extend((hub.mode() == Mode::Speculative).then(|| ", speculative".to_owned()));
+    detail.extend(hub.volatile.then(|| ", volatile".to_owned()));
     if wanted.survive.is_some() || wanted.replicas.is_some() || wanted.replicas_min.is_some() {
         let (survive, target) = (hub.survive, wanted.replicas.unwrap_or(REPLICAS_TARGET));
         let min = wanted.replicas_min.unwrap_or(REPLICAS_MIN.min(target));
@@ -216,6 +218,7 @@ fn check_immutable(known: &HubView, wanted: &HubSpec) -> Result<(), AdminError> 
     let others = [
         ("partitions", wanted.partitions.is_some_and(|wanted| wanted != known.partitions)),
         ("mode", wanted.mode.is_some_and(|wanted| mode_of(wanted) != known.mode)),
+        ("volatile", wanted.volatile.is_some_and(|wanted| wanted != known.volatile)),
     ];
     let others: Vec<&str> = others.into_iter().filter(|(_, is)| *is).map(|(what, _)| what).collect();
     if others.is_empty() {

@@ -280,7 +280,8 @@ pub fn of_queue(queued: &Queued) -> Vec<Warning> {
 /// A notice that names the hubs without backup. It does not affect health.
 pub fn without_backup(hubs: &[api::Hub]) -> Option<Warning> {
     const NAMED_MAX: usize = 5;
-    let mut lacking = hubs.iter().filter(|hub| hub.backup.is_none() && hub.deleted_at.is_none());
+    let mut lacking =
+        hubs.iter().filter(|hub| hub.backup.is_none() && !hub.volatile && hub.deleted_at.is_none());
     let names = Vec::from_iter(lacking.by_ref().take(NAMED_MAX).map(|hub| hub.name.as_str())).join(", ");
     let detail = match lacking.count() {
         0 => format!("task hubs without backup: {names}"),

@@ -154,6 +154,7 @@ pub(super) fn definition(view: &HubView, leases: &[Lease]) -> CreateHub {
         placement: Some(view.placement.clone()),
         limits: view.limits.if_set(),
         recovery: view.recovery.clone(),
+        volatile: view.volatile,
         ..CreateHub::default()
     }
 }

@@ -422,6 +422,12 @@ pub const SETTINGS: &[Setting] = &[
         "Size of modified rows, across all partitions on the node, that triggers an early checkpoint. At 16 times this size, busy partitions delay new commands; at 48 times, they also delay entries from other nodes. A restart replays the log entries for these rows.",
     ),
     setting(
+        "storage.volatile_bytes_max",
+        Kind::Bytes { min: 64 * MIB, max: 1_024 * GIB },
+        "1GiB",
+        "Memory for the Raft logs and tables of all volatile task hubs on the node. Above half of it, the node rejects requests that add data to them.",
+    ),
+    setting(
         "storage.segment_bytes",
         Kind::Bytes { min: MIB, max: 4 * GIB },
         "64MiB",

@@ -247,6 +247,8 @@ pub struct Storage {
     pub checkpoint_bytes: usize,
     /// `storage.segment_bytes`
     pub segment_bytes: u64,
+    /// `storage.volatile_bytes_max`
+    pub volatile_bytes_max: u64,
     /// `storage.scrub_interval`
     pub scrub_interval: Duration,
     /// `storage.stall_after`
@@ -471,6 +473,7 @@ fn read_storage(read: &Read<'_>) -> Storage {
         checkpoint_interval: read.time("storage.checkpoint_interval"),
         checkpoint_bytes: read.size("storage.checkpoint_bytes"),
         segment_bytes: read.bytes("storage.segment_bytes"),
+        volatile_bytes_max: read.bytes("storage.volatile_bytes_max"),
         scrub_interval: read.time("storage.scrub_interval"),
         stall_after: read.time("storage.stall_after"),
     }

@@ -36,6 +36,7 @@ impl Node {
         let gauge = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
         self.metrics.log.cached_bytes.set(gauge(self.working_set.held()));
         self.metrics.log.unstored_bytes.set(gauge(self.changes.held()));
+        self.metrics.log.volatile_bytes.set(i64::try_from(self.volatile.used_bytes()).unwrap_or(i64::MAX));
         self.queued.measure(&self.metrics.partitions);
         self.measure_leases();
         self.metrics.backups.measure(engine::time::Timestamp::ZERO.plus(self.clock().wall()));
@@ -117,7 +118,7 @@ impl DiskRoom {
 
 /// Whether a command adds work or data. Other commands finish work, free space or belong to
 /// accepted work; lock and singleton holders must be able to continue.
-fn brings_work(command: &Command) -> bool {
+pub(super) fn brings_work(command: &Command) -> bool {
     match command {
         Command::StartOrchestration(_)
         | Command::RaiseEvent(_)

@@ -216,7 +216,9 @@ impl Node {
         }
         for (key, why) in unopened.into_iter().filter(|(key, _)| groups.contains(&place_of(*key))) {
             let evidence = found.entry(key).or_insert_with(|| unusable(key, String::new()));
-            if why != Broken::Damaged(key) {
+            if self.volatile.is_lost(key) {
+                super::volatile::LOST_REPLICA.clone_into(&mut evidence.damage);
+            } else if why != Broken::Damaged(key) {
                 "it failed to open; the node's log has the cause".clone_into(&mut evidence.damage);
             } else if evidence.condition() == Condition::Unusable {
                 "its Raft log is corrupt".clone_into(&mut evidence.damage);

@@ -19,9 +19,10 @@ use engine::time::Timestamp;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Member;
-use super::budget::DiskRoom;
+use super::budget::{DiskRoom, brings_work};
 use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
 use super::request_counts::Counted;
+use super::volatile::VolatileStorage;
 use crate::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
 use crate::node::limits::Addition;
 use crate::node::queued::QueueRequest;
@@ -54,6 +55,8 @@ pub struct Hub {
     pub(super) bulk: Bulk,
     pub(super) gateway: Arc<Gateway>,
     pub(super) disk_room: Arc<DiskRoom>,
+    /// Set if the hub is volatile.
+    pub(super) memory: Option<Arc<VolatileStorage>>,
     /// Bytes that are left of [`FILTERS_BYTES_MAX`].
     pub(super) filters_room: Arc<Semaphore>,
     /// The hub's own id reuse policy, with the version of the limits that it came from.
@@ -92,6 +95,11 @@ impl Hub {
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether its state is kept only in memory.
+    pub fn is_volatile(&self) -> bool {
+        self.memory.is_some()
     }
 
     /// The key its work items are signed with.
@@ -242,7 +250,11 @@ impl Hub {
         answered: Option<Answered<'_>>,
     ) -> Result<Reply, Unavailable> {
         let payloads = payloads::take_out(&mut command, member.uploads.apart());
-        if !self.disk_room.takes(&command, !payloads.is_empty()) {
+        let has_space = match &self.memory {
+            Some(memory) => !brings_work(&command) || memory.has_space(),
+            None => self.disk_room.takes(&command, !payloads.is_empty()),
+        };
+        if !has_space {
             return Err(Unavailable::DiskFull);
         }
         if !payloads.is_empty() {

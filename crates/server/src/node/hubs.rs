@@ -227,6 +227,7 @@ impl Node {
             placement: wanted.policy,
             limits: None,
             recovery: None,
+            volatile: wanted.volatile,
             owner: Some(self.first_owner(&layout.nodes, &placements, &drained)),
             placements,
             policy: Some(LeasePolicy { drained, follow_workers, ..LeasePolicy::default() })
@@ -505,10 +506,10 @@ impl Node {
     }
 
     pub(super) fn note_destroyed(&self, groups: Vec<GroupKey>) {
-        if !groups.is_empty() {
-            let records = groups.into_iter().map(|group| Record::Destroyed { group }).collect();
+        for group in groups.into_iter().filter(|group| !self.volatile.is_lost(*group)) {
+            let records = vec![Record::Destroyed { group }];
             let (owner, number, vouch) = (self.next_address(), 0, false);
-            self.log.send(log_writer::Job::Append { owner, number, records, vouch });
+            self.log_of(place_of(group).0).send(log_writer::Job::Append { owner, number, records, vouch });
         }
     }
 
@@ -638,6 +639,7 @@ impl Node {
             unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
             gateway: Arc::clone(self.gateway()),
             disk_room: Arc::clone(&self.disk_room),
+            memory: self.volatile.register(view),
             id_reuse: (view.limits.version, view.limits.id_reuse()).into(),
             filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });

@@ -35,6 +35,7 @@ pub mod store_writer;
 mod survey;
 mod threads;
 mod uploads;
+mod volatile;
 pub mod work_reports;
 
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ use self::member::Member;
 pub(crate) use self::opening::tables_file;
 pub(crate) use self::start::code_of_system;
 pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
+use self::volatile::VolatileStorage;
 use crate::config::Config;
 use crate::node::queued::Queued;
 use crate::observe::metrics::Metrics;
@@ -103,6 +105,7 @@ pub struct Node {
     unarchived: Budget,
     backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
+    volatile: Arc<VolatileStorage>,
     /// Memory of large payloads on their way to partitions.
     uploads: uploads::UploadBudget,
     queued: Arc<Queued>,
@@ -235,6 +238,7 @@ impl Node {
         self.copies.send(SnapshotJob::Stop);
         let (done, closed) = mpsc::sync_channel(1);
         self.log.send(log_writer::Job::Close { done });
+        self.volatile.close();
         self.runners.iter().for_each(|runner| runner.post(Delivery::Stop));
         let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
         let joined = tokio::task::spawn_blocking(move || {
@@ -272,6 +276,7 @@ impl Node {
         let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
         let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
         let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
+        let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
         let mut node = Self {
             tracer: config.tracing.tracer(&platform.clock),
             runners: Vec::new(),
@@ -284,6 +289,7 @@ impl Node {
             unarchived: Budget::new(config.backup.retained_bytes_max),
             backpressure: Backpressure::default(),
             disk_room: Arc::new(disk_room),
+            volatile: Arc::new(volatile.map_err(system("read the markers of volatile replicas"))?),
             recovered: Mutex::new(recovered.groups),
             catalog: Member::new(place.gateway.route((opening::CATALOG, PartitionId(0))), uploads.clone()),
             uploads,
@@ -311,6 +317,7 @@ impl Node {
         };
         node.gateway().set_replicas(Arc::clone(&node.hearing) as Arc<dyn FrameHandler>);
         node.leave_closed(&recovered.quarantined);
+        node.mark_lost_replicas();
         node.hearing.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
         node.note_destroyed(ended);

@@ -142,6 +142,7 @@ impl Node {
         let partition = machine.partition();
         let lineage = Origin::lineage_of(with.0.as_ref().and_then(|links| links.origin.as_ref()));
         let lineage = seated.founded.map_or(lineage, |founded| Lineage(founded.lineage));
+        let lineage = self.restarted_lineage(hub).unwrap_or(lineage);
         let key = group_key((hub, partition), lineage, seated.replica);
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(
@@ -181,7 +182,7 @@ impl Node {
         let options = storage::tables::Options { cache_bytes: self.pages_of(machine), ..Default::default() };
         let origin = links.as_ref().and_then(|hub| hub.origin.as_ref());
         let (group, tables) = self.open_storage(key, seated, origin, &options)?;
-        let disk = Arc::clone(&self.platform.disk);
+        let disk = self.disk_of(hub);
         let core = Partition::open(Parts {
             machine,
             group,
@@ -189,7 +190,7 @@ impl Node {
             lineage: Lineage(key.lineage),
             tuning: Tuning {
                 feed: links.as_ref().and_then(|hub| hub.feed.clone()),
-                ..self.tuning(machine, mode)
+                ..self.tuning(hub, machine, mode)
             },
         })?;
         let seat = ReplicaHandle::new(
@@ -212,8 +213,9 @@ impl Node {
             copies: self.copies.clone(),
             address: address.clone(),
             hub: links,
-            log: self.log.clone(),
+            log: self.log_of(hub),
             stores: self.stores.clone(),
+            disk_short: self.disk_short(hub),
             metrics: Arc::clone(&self.metrics),
             riding: Vec::new(),
             riding_vouch: false,
@@ -275,9 +277,10 @@ impl Node {
         origin: Option<&Origin>,
         options: &storage::tables::Options,
     ) -> Result<(Group, Arc<storage::Tables>), Halt> {
+        self.prepare_volatile(key)?;
         let ((hub, partition), path) = (place_of(key), self.tables_path(key));
         let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
-        let disk = Arc::clone(&self.platform.disk);
+        let disk = self.disk_of(hub);
         // A replica whose log is corrupt has run before, and resyncs from its peers.
         let founding = match (seated.founded, origin) {
             _ if self.hearing.suspects.contains(key) => None,
@@ -298,7 +301,7 @@ impl Node {
         let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
         let config = self.group_config(key, seated);
-        self.stores.send(StoreJob::Opened(Arc::downgrade(&tables)));
+        self.stores.send(StoreJob::Opened(Arc::downgrade(&tables), self.disk_short(hub)));
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let log = recovered().remove(&key);
@@ -310,7 +313,7 @@ impl Node {
         Ok((group, tables))
     }
 
-    fn tuning(&self, machine: Machine, mode: Mode) -> Tuning {
+    fn tuning(&self, hub: HubId, machine: Machine, mode: Mode) -> Tuning {
         let serving = match machine {
             // The catalog needs no node lease, because it defines the seed nodes.
             Machine::Catalog => Serving::default(),
@@ -320,7 +323,7 @@ impl Node {
             serving,
             agreed: self.gateway().agreed().clone(),
             working_set: self.working_set.clone(),
-            changes: self.changes.clone(),
+            changes: if self.volatile.holds(hub) { &self.volatile.changes } else { &self.changes }.clone(),
             unarchived: self.unarchived.clone(),
             backpressure: self.backpressure.clone(),
             checkpoint_age: self.config.storage.checkpoint_interval,
@@ -340,7 +343,11 @@ impl Node {
 }
 
 /// The key of a replica's records in the WAL.
-fn group_key((hub, partition): (HubId, PartitionId), lineage: Lineage, replica: ReplicaId) -> GroupKey {
+pub(super) fn group_key(
+    (hub, partition): (HubId, PartitionId),
+    lineage: Lineage,
+    replica: ReplicaId,
+) -> GroupKey {
     GroupKey {
         partition: u64::from(hub.0) << 32 | u64::from(partition.0),
         lineage: lineage.0,

@@ -9,6 +9,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use platform::Clock;
+use prometheus_client::metrics::gauge::Gauge;
 use storage::tables::{Batch, Durability, Tables};
 
 use super::cluster::scrubber::Scrubber;
@@ -29,14 +30,15 @@ pub(super) fn run(
     (clock, calm): (&dyn Clock, fn()),
 ) {
     let mut jobs = Vec::new();
-    let mut open: Vec<Weak<Tables>> = Vec::new();
+    let mut open: Vec<(Weak<Tables>, Gauge)> = Vec::new();
     let mut look_at = clock.monotonic() + REST_AFTER;
     loop {
         let wake_at = look_at.min(scrubber.step(clock));
         mailbox.receive_calmly(&mut jobs, || Some(wake_at.saturating_sub(clock.monotonic())), calm);
         if clock.monotonic() >= look_at {
-            let is_short = metrics.disk_full.get() != 0;
-            open.retain(|tables| tables.upgrade().is_some_and(|tables| rests(&tables, is_short)));
+            open.retain(|(tables, is_short)| {
+                tables.upgrade().is_some_and(|tables| rests(&tables, is_short.get() != 0))
+            });
             scrubber.count();
             look_at = clock.monotonic() + REST_AFTER;
         }
@@ -62,7 +64,7 @@ pub(super) fn run(
                     };
                     owner.send(event);
                 }
-                StoreJob::Opened(tables) => open.push(tables),
+                StoreJob::Opened(tables, is_short) => open.push((tables, is_short)),
                 StoreJob::Stop => return,
             }
         }

@@ -71,7 +71,7 @@ impl Node {
 }
 
 /// Without one of them nothing goes on, though the node would still say that it is ready. So a panic ends the process.
-fn begin(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
+pub(super) fn begin(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name(name.to_owned()).stack_size(2 << 20).spawn(|| or_abort(work))
 }
 

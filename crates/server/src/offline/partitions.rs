@@ -70,6 +70,7 @@ impl JobPlanner<'_> {
             }
             let selected = match survivors.assume_sealed().decide() {
                 Ok(decision) => Selection::new(&decision, &replicas, self.founder),
+                Err(why) if hub.volatile && why.lacks_rows() => Selection::empty(self.founder, lineage),
                 Err(why @ (recovery::Refusal::OnlyWitness | recovery::Refusal::NoData))
                     if hub.backup.is_enabled() =>
                 {

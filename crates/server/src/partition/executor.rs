@@ -113,6 +113,8 @@ pub struct EffectExecutor {
     pub log: SharedLog,
     /// The checkpoint thread.
     pub stores: Mailbox<StoreJob>,
+    /// Nonzero while the disk of its tables is short of space.
+    pub disk_short: Gauge,
     /// The node's metrics.
     pub metrics: Arc<Metrics>,
     /// Non-urgent records, deferred until the next urgent one.
@@ -219,7 +221,7 @@ impl EffectExecutor {
             }
             return;
         };
-        self.stores.send(StoreJob::Opened(Arc::downgrade(&partition.tables())));
+        self.stores.send(StoreJob::Opened(Arc::downgrade(&partition.tables()), self.disk_short.clone()));
         self.seat.holds(&partition.tables());
         if let Err(error) = storage::tables::snapshot::adopt(self.seat.disk.as_ref(), &self.seat.path) {
             return self.address.send(Event::Failed { why: error.to_string() });

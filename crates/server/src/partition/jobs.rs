@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use engine::id::NodeId;
+use prometheus_client::metrics::gauge::Gauge;
 use replication::Membership;
 use storage::tables::snapshot::Rows;
 use storage::tables::{Batch, Tables};
@@ -26,8 +27,8 @@ pub enum StoreJob {
         /// The last entry in it.
         upto: u64,
     },
-    /// These are open from now on.
-    Opened(Weak<Tables>),
+    /// These are open from now on. The gauge is nonzero while their disk is short of space.
+    Opened(Weak<Tables>, Gauge),
     /// Stops the thread.
     Stop,
 }

@@ -15,6 +15,7 @@ mod receipt;
 mod relations;
 mod runner;
 mod staging;
+mod volatile;
 
 pub use decision::decide;
 pub use parked::{parked_messages, resolve_parked};

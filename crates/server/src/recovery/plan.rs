@@ -253,10 +253,14 @@ impl Situation<'_> {
     }
 
     fn forecast(&self, partition: u32, archive: Option<LogId>) -> Result<Selection, String> {
-        let decision =
-            self.survivors(partition, archive).assume_sealed().decide().map_err(|why| why.to_string())?;
         let founders = Vec::from_iter(self.eligible().filter(|it| !it.witness).map(|it| it.id));
         let fallback = founders.iter().copied().cycle().nth(partition as usize);
+        let decision = match (self.survivors(partition, archive).assume_sealed().decide(), fallback) {
+            (Err(why), Some(founder)) if self.hub.volatile && why.lacks_rows() => {
+                return Ok(Selection::empty(founder, self.layout.lineage(self.hub, PartitionId(partition))));
+            }
+            (decision, _) => decision.map_err(|why| why.to_string())?,
+        };
         let replicas = self.collected.of((self.hub.id, PartitionId(partition)));
         let selection = Selection::new(&decision, replicas, fallback.unwrap_or(NodeId(0)));
         if selection.from_archive && fallback.is_none() {

@@ -35,6 +35,7 @@ pub fn receipt(job: &RecoveryJob, layout: &Layout) -> api::Recovery {
     let trigger = match job.trigger() {
         Trigger::Operator => "partition recover",
         Trigger::Offline => "cluster recover",
+        Trigger::Automatic if job.by == super::automatic::VOLATILE_CALLER => "volatile_hub",
         Trigger::Automatic => "quorum_loss_wait",
     };
     let blocked = Some(job.blocked.clone()).filter(|it| !it.is_empty()).or_else(|| missing_node(job, layout));

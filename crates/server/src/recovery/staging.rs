@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use archive::Error;
@@ -123,6 +122,14 @@ pub(super) async fn stage(
     let (node, partition) = (service.node(), part.partition);
     let (tail, (path, _), part) = (fetch_tail(node, job, part).await?, paths(node, job, part), part.clone());
     let files = node.seal_files((HubId(job.hub), PartitionId(partition)), job.old_lineage(partition));
+    if part.selected.is_empty() {
+        let work = async move || {
+            snapshot::remove(&*files.disk, &path).map_err(blocked)?;
+            drop(StagedTable::open(&files.disk, &path)?);
+            Ok::<_, BackupError>(CursorReport { partition, ..CursorReport::default() })
+        };
+        return off_runtime(work).await;
+    }
     if !part.selected.from_archive {
         let work = async move || {
             if let Err(error) = recovery::copy_replica(&files.disk, &files.table, &path) {
@@ -159,7 +166,7 @@ pub(super) async fn adopt(
 ) -> Result<AdoptedTable, BackupError> {
     let attempt = || {
         let (disk, (staged, ready)) =
-            (Arc::clone(&service.node().platform().disk), paths(service.node(), job, part));
+            (service.node().disk_of(HubId(job.hub)), paths(service.node(), job, part));
         let (job, part) = (job.clone(), part.clone());
         off_runtime(async move || {
             let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part)?;
@@ -176,7 +183,7 @@ pub(super) async fn adopt(
 
 /// Deletes the staged files that no placement can name. The job must have founded its lineage or ended.
 pub(super) fn clean_up(node: &Node, job: &RecoveryJob) {
-    let disk = &node.platform().disk;
+    let disk = node.disk_of(HubId(job.hub));
     let present = disk.list(&node.staging_dir()).unwrap_or_default();
     for part in &job.partitions {
         let (_, ready) = paths(node, job, part);

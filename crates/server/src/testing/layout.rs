@@ -54,6 +54,7 @@ pub fn layout() -> Layout {
         placement: Default::default(),
         limits: Default::default(),
         recovery: None,
+        volatile: false,
         backup: Default::default(),
         origin: None,
     };

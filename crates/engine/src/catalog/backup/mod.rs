@@ -110,6 +110,9 @@ impl State<'_> {
         if row.deleted.is_some() {
             return Ok(Reply::Refused(Refusal::Deleted));
         }
+        if row.volatile && !command.url.is_empty() {
+            return Ok(Reply::Refused(Refusal::Invalid));
+        }
         if row.backup.as_ref().is_some_and(|it| (&it.url, it.keep_days) == (&command.url, command.keep_days))
         {
             return Ok(Reply::Unchanged(row.view()));
@@ -134,7 +137,9 @@ impl State<'_> {
 
     /// Gives the cluster default to a hub that was never configured.
     pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
-        if let Some(default) = self.meta.backup_default.clone().filter(|_| row.backup.is_none()) {
+        if let Some(default) =
+            self.meta.backup_default.clone().filter(|_| row.backup.is_none() && !row.volatile)
+        {
             self.configure_backup(row, &default);
         }
     }

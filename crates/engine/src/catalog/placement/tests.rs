@@ -233,6 +233,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         placement: Default::default(),
         limits: Default::default(),
         recovery: None,
+        volatile: false,
         backup: Default::default(),
         origin: None,
     }

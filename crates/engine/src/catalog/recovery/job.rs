@@ -140,6 +140,23 @@ impl Selection {
         }
     }
 
+    /// Starts a volatile partition without rows, after `old` has lost all of them.
+    pub fn empty(founder: NodeId, old: Lineage) -> Self {
+        Self {
+            founder: founder.0,
+            // No replica knows the highest term. This bounds it, since each founding adds 2^16.
+            term: old.0 << 17,
+            loss: Loss::Certain.into(),
+            reason: "no replica of the volatile partition survived, so it starts empty".to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the partition starts without rows.
+    pub fn is_empty(&self) -> bool {
+        !self.from_archive && self.last.index == 0
+    }
+
     /// Whether an approval of `approved` does not cover this result.
     pub fn is_worse_than(&self, approved: &Self) -> bool {
         self.loss() > approved.loss() || (self.loss() != Loss::Impossible && self.last < approved.last)
@@ -197,6 +214,7 @@ pub struct CursorReport {
 ///
 /// The proposer sets the fields from `hub` to `accept_single_copy`. The catalog sets the others.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent stored fields")]
 pub struct RecoveryJob {
     /// The hub's id.
     #[prost(uint32, tag = "1")]
@@ -270,6 +288,9 @@ pub struct RecoveryJob {
     /// Catalog time of the last update.
     #[prost(message, required, tag = "23")]
     pub updated: Moment,
+    /// Whether the hub is volatile, so that a partition without survivors starts empty.
+    #[prost(bool, tag = "160")]
+    pub volatile: bool,
 }
 
 impl Row for RecoveryJob {}
@@ -307,8 +328,11 @@ impl RecoveryJob {
 
     /// Selects a partition's data from its sealed replicas and the last entry of its `archive`.
     pub fn select(&self, part: &PartitionRecovery, archive: Option<LogId>) -> Result<Selection, Refusal> {
-        let decision = Survivors::new(self.old_lineage(part.partition), &part.replicas, archive).decide()?;
-        Ok(Selection::new(&decision, &part.replicas, NodeId(part.approved.founder)))
+        let (old, founder) = (self.old_lineage(part.partition), NodeId(part.approved.founder));
+        match Survivors::new(old, &part.replicas, archive).decide() {
+            Err(why) if self.volatile && why.lacks_rows() => Ok(Selection::empty(founder, old)),
+            decision => Ok(Selection::new(&decision?, &part.replicas, founder)),
+        }
     }
 
     /// The reason with which its partitions are frozen.

@@ -85,6 +85,7 @@ impl State<'_> {
             stage: RecoveryStage::Sealing.into(),
             lineages,
             name: hub.name,
+            volatile: hub.volatile,
             backup: hub.backup.unwrap_or_default(),
             began: now,
             updated: now,

@@ -226,6 +226,7 @@ fn hub_row(view: HubView) -> HubRow {
         origin: view.origin,
         limits: Some(view.limits),
         recovery: view.recovery,
+        volatile: view.volatile,
     }
 }
 

@@ -79,12 +79,14 @@ async fn change(
         None => app.node()?.backups().await?.default,
     };
     let mut command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
+    check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     if !dry_run {
         probe(app, &mut command).await?;
         service.set_backup(command, app.caller()?.name()).await?;
     }
-    let inherits = |view: &&HubView| hub.is_none() && after.is_some() && setting_of(view).is_none();
+    let inherits =
+        |view: &&HubView| hub.is_none() && after.is_some() && !view.volatile && setting_of(view).is_none();
     let inherited_by = layout.hubs.iter().filter(inherits).map(|view| view.name.clone()).collect();
     Ok(BackupChange { schema: SCHEMA, hub, before, after, inherited_by, applied: !dry_run })
 }
@@ -112,6 +114,14 @@ fn command(hub: &str, spec: &BackupSpec, current: Option<&SetBackup>) -> Result<
     Ok(SetBackup { url: spec.to.parse::<Location>()?.url().to_owned(), keep_days, ..disable })
 }
 
+fn check_persisted(command: &SetBackup, is_volatile: bool) -> Result<(), Problem> {
+    if is_volatile && !command.url.is_empty() {
+        let detail = format!("task hub {:?} is volatile, so it cannot be backed up", command.hub);
+        return Err(Problem::new(&codes::VOLATILE_HUB_NOT_BACKED_UP, detail));
+    }
+    Ok(())
+}
+
 async fn probe(app: &App, command: &mut SetBackup) -> Result<(), Problem> {
     if !command.url.is_empty() {
         *command = app.backup()?.prepare_enable(&command.hub, &command.url, command.keep_days).await?;
@@ -128,6 +138,9 @@ pub(in crate::http) async fn plan_specification(
     let mut steps = Vec::new();
     for (name, hub) in &wanted.hubs {
         if let Some(spec) = hub.backup.as_ref().filter(|_| !hub.deleted) {
+            let is_volatile =
+                hub.volatile == Some(true) || find_hub(layout, name).is_ok_and(|it| it.volatile);
+            check_persisted(&command(name, spec, None)?, is_volatile)?;
             steps.extend(step(name, spec, find_hub(layout, name).ok().and_then(setting_of).as_ref())?);
         }
     }

@@ -9,6 +9,7 @@ use engine::partition::effect::{Refusal, Reply};
 use serde_json::value::RawValue;
 use server::auth::Action;
 use server::observe::codes;
+use server::partition::messages::Unavailable;
 
 use super::open_hub;
 use super::parse::{self, CollectionPath};
@@ -121,7 +122,13 @@ async fn commit(
     let reply = if dry_run {
         hub.validate_transaction(partition, command).await?
     } else {
-        hub.transact(partition, command).await?
+        hub.transact(partition, command).await.map_err(|why| match why {
+            Unavailable::DiskFull if hub.is_volatile() => {
+                Problem::new(&codes::DISK_FULL, "the node's memory for volatile task hubs is full")
+                    .with_next("Delete entries or dequeue items, or raise `storage.volatile_bytes_max`.")
+            }
+            other => Problem::from(other),
+        })?
     };
     let Reply::Refused(refusal) = reply else {
         return Ok(JsonBody(TransactionResult {

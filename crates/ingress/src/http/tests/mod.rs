@@ -139,6 +139,7 @@ fn hub(name: &str, state: HubState) -> Hub {
         state,
         partitions: 8,
         mode: HubMode::Conservative,
+        volatile: false,
         survive: HubSurvive::Host,
         replicas: 3,
         replicas_min: 2,

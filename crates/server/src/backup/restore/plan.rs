@@ -62,6 +62,7 @@ impl BackupService {
             name: name.clone(),
             partitions: source.hub.partitions,
             mode: source.hub.mode,
+            volatile: source.hub.volatile,
             ..wanted
         };
         let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;

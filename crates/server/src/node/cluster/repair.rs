@@ -14,6 +14,9 @@ use crate::observe::codes;
 
 impl Node {
     pub(super) fn mark_evicted(&self, key: GroupKey) {
+        if self.volatile.is_lost(key) {
+            return;
+        }
         let ((hub, partition), code) = (place_of(key), codes::REPLICA_GIVEN_UP.id);
         tracing::warn!(
             code,
@@ -43,6 +46,7 @@ impl Node {
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
         }
         self.forget(&groups);
+        self.volatile.forget_hub(hub);
         self.metrics.partitions.halted.dec_by(i64::try_from(halted).unwrap_or(0));
     }
 
@@ -53,13 +57,14 @@ impl Node {
         for group in groups {
             self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(group);
             let path = self.tables_path(*group);
-            match snapshot::remove(&*self.platform.disk, &path) {
+            match snapshot::remove(&*self.disk_of(place_of(*group).0), &path) {
                 Ok(()) => gone.push(*group),
                 Err(error) => {
                     tracing::warn!(code = "OL-1004", path = %path.display(), %error, "cannot delete the tables of a replica");
                 }
             }
         }
+        gone.iter().for_each(|key| self.volatile.forget(*key));
         let are_gone = gone.len() == groups.len();
         self.note_destroyed(gone);
         are_gone
@@ -70,7 +75,9 @@ impl Node {
     pub(super) fn quarantine(&self, key: GroupKey) {
         let place = place_of(key);
         let path = self.tables_path(key);
-        if let Err(error) = snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
+        if !self.volatile.holds(place.0)
+            && let Err(error) =
+                snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
             tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
             return self.hearing.broke(place, Broken::Damaged(key));

@@ -149,7 +149,7 @@ impl Node {
     }
 
     async fn reopen(&self, key: GroupKey, spec: &ReplicaSpec, hub: &HubView) -> Result<(), String> {
-        let (group, read) = (place_of(key), self.log.read(key).await);
+        let (group, read) = (place_of(key), self.log_of(hub.id).read(key).await);
         let _changing = self.changing_hubs.lock().await;
         // Opening without the log would forget votes and acknowledged entries.
         let log =

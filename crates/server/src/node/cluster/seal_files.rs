@@ -117,6 +117,11 @@ impl SealFiles {
         snapshot::install(&*self.disk, &self.table, &to).map_err(io::Error::other)
     }
 
+    /// Deletes the exported log and the seal of a volatile replica. No operator could read them in memory.
+    pub fn discard(&self) -> io::Result<()> {
+        ["log", "seal"].into_iter().try_for_each(|extension| self.disk.remove(&self.path(extension)))
+    }
+
     fn write(&self, extension: &str, message: &impl Message) -> io::Result<()> {
         let body = message.encode_to_vec();
         replace(&*self.disk, &self.path(extension), &[&blake3::hash(&body).as_bytes()[..], &body].concat())?;

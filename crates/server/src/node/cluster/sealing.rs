@@ -83,7 +83,7 @@ impl EndedReplicas {
 impl Node {
     /// The quarantine files of this node's replica of a lineage.
     pub fn seal_files(&self, (hub, partition): Group, lineage: Lineage) -> SealFiles {
-        let (data, disk) = (&self.config.node.data_dir, Arc::clone(&self.platform.disk));
+        let (data, disk) = (&self.config.node.data_dir, self.disk_of(hub));
         let table = data.join("tables").join(tables_name(hub, partition, lineage));
         SealFiles { disk, table, directory: data.join("quarantine") }
     }
@@ -177,7 +177,8 @@ impl Node {
         };
         let closed = tokio::time::timeout(CLOSE_WAIT, closed).await;
         let condition = closed.map_err(|_| io::Error::other("its table file is still in use"))?;
-        let log = match self.log.read(key).await {
+        let condition = if self.volatile.is_lost(key) { Condition::RowsDamaged } else { condition };
+        let log = match self.log_of(group.0).read(key).await {
             Err(storage::Error::CorruptLog { .. } | storage::Error::Quarantined { .. }) => None,
             log => log.map_err(io::Error::other)?,
         };
@@ -209,6 +210,7 @@ impl Node {
             }
             let (hub, partition) = (group.0.0, group.1.0);
             match self.quarantine_replica(group, next).await {
+                Ok(()) if self.volatile.holds(group.0) => {}
                 Ok(()) => tracing::warn!(
                     code = codes::REPLICA_QUARANTINED.id,
                     hub,
@@ -226,7 +228,12 @@ impl Node {
         let _files = self.hearing.ended.files.lock().await;
         let Some(key) = self.end_replica(group, next).await else { return Ok(()) };
         self.seal_ended(group).await?;
-        block_in_place(|| self.seal_files(group, Lineage(key.lineage)).quarantine_table())?;
+        let files = self.seal_files(group, Lineage(key.lineage));
+        if self.volatile.holds(group.0) {
+            files.discard()?;
+        } else {
+            block_in_place(|| files.quarantine_table())?;
+        }
         if !block_in_place(|| self.forget(&[key])) {
             return Err(io::Error::other("its pending snapshot cannot be deleted"));
         }

@@ -31,4 +31,14 @@ super::codes! { STATEFUL_CODES
         "The caller remains a standby."
         "Try again later. The role becomes free when its holder releases it or stops renewing it."
     }
+    Warning VOLATILE_STATE_LOST "OL-8066" "restart discarded the node's volatile replicas" {
+        "A volatile task hub keeps its replicas only in memory, and this node has restarted."
+        "A partition that still has a quorum rebuilds the replica and loses nothing. Other partitions are recovered automatically, with data loss. On a standalone node the hub starts empty."
+        "Wait until `outlast health show` is ok before you restart another node. `outlast recovery list` shows any loss."
+    }
+    Error VOLATILE_HUB_NOT_BACKED_UP "OL-8067" "volatile task hub cannot be backed up" {
+        "The task hub was created with `--volatile`, so its state is never written to a disk or a backup store."
+        "Nothing was changed."
+        "Keep data that needs a backup in a task hub without `--volatile`."
+    }
 }

@@ -19,7 +19,7 @@ super::codes! { STORAGE_CODES
         "In a cluster, start the node with its current data, never an older copy; peers replace the replica. On a single node, run `outlast doctor`. If it reports that the WAL has all the data, move the file away. Otherwise restore the directory from a backup, or preserve it and report the problem."
     }
     Error DISK_FULL "OL-S004" "disk is full" {
-        "The data directory's disk has too little free space for new work, or a write failed for lack of space."
+        "The data directory's disk has too little free space for new work, or a write failed for lack of space. For a volatile task hub, the limit is the memory set by `storage.volatile_bytes_max`."
         "The node rejects new work and keeps its data. Reads still work, except on partitions whose nodes are all full. A single-node deployment rejects new work early, reserving space to finish, terminate and purge instances."
         "Purge old instances (`hubs.retention` does so by age), free space or enlarge the disk. The node resumes automatically, or logs that it needs a restart after a failed write."
     }

@@ -92,6 +92,8 @@ pub struct LogMetrics {
     pub disk_slow: Gauge,
     /// 1 while new work is refused for want of disk space.
     pub disk_full: Gauge,
+    /// Size of the in-memory logs and tables of volatile hubs.
+    pub volatile_bytes: Gauge,
     /// Checkpoints of partitions' tables.
     pub checkpoints: Counter,
     /// Rows written to tables.

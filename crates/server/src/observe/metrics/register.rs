@@ -283,6 +283,7 @@ impl Register {
         self.add("checkpoints", "", "Partition checkpoints written", log.checkpoints.clone());
         self.add("table_rows_written", "", "Rows written to tables", log.rows.clone());
         self.bytes("table_written", "", "Bytes written to table files", log.row_bytes.clone());
+        self.bytes("volatile", "", "Memory reserved by volatile task hubs", log.volatile_bytes.clone());
         self.bytes("rows_cached", "", "Bytes of rows cached in memory", log.cached_bytes.clone());
         self.bytes(
             "rows_unstored",

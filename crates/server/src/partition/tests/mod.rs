@@ -414,6 +414,7 @@ fn outside(tray: &RunnerHandle) -> EffectExecutor {
     let place = (HubId(1), PartitionId(0));
     let address = Address::new(tray.clone(), 1);
     EffectExecutor {
+        disk_short: Default::default(),
         partition: PartitionId(0),
         seat: Arc::new(ReplicaHandle::new(
             place,

@@ -91,6 +91,7 @@ fn hub() -> HubView {
     HubView {
         limits: Default::default(),
         recovery: None,
+        volatile: true,
         backup: BackupConfig { generation: 3, ..Default::default() },
         origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),
