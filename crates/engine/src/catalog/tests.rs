@@ -7,17 +7,17 @@ use crate::id::HubId;
 use crate::limits::CALL_WINDOW_SECONDS;
 use crate::partition::command::RequestId;
 
-struct Machine {
-    rows: WorkingSet,
+pub(super) struct Machine {
+    pub(super) rows: WorkingSet,
     index: u64,
 }
 
 impl Machine {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { rows: WorkingSet::new(), index: 0 }
     }
 
-    fn apply(&mut self, command: Command) -> Effects {
+    pub(super) fn apply(&mut self, command: Command) -> Effects {
         self.index += 1;
         let at = Timestamp::new(i64::try_from(self.index).unwrap(), 0);
         loop {

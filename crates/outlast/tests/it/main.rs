@@ -41,6 +41,7 @@ mod scratch;
 mod search;
 mod seeds;
 mod server;
+mod services;
 mod sites;
 mod stores;
 mod tour;

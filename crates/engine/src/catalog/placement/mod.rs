@@ -208,6 +208,6 @@ type Group = (HubId, PartitionId);
 #[cfg(test)]
 mod seed_tests;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 #[cfg(test)]
 mod witness_tests;

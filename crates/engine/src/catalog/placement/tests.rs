@@ -23,7 +23,7 @@ impl Dice {
     }
 }
 
-pub(super) fn node(id: u64, domain: &str, upgrade: &str, site: &str) -> NodeView {
+pub(in crate::catalog) fn node(id: u64, domain: &str, upgrade: &str, site: &str) -> NodeView {
     NodeView {
         id: NodeId(id),
         name: format!("n{id}"),
@@ -597,4 +597,16 @@ fn no_second_witness_comes_while_the_first_has_yet_to_leave() {
     let (changing, absent) = (&BTreeSet::new(), &Absent::default());
     let plan = next_moves(Cluster { nodes, hubs: &hubs, placements: &placements, changing, absent }, 1);
     assert_eq!(plan.moves[0].nodes, ids(&[2, 4, 3]));
+}
+
+#[test]
+fn a_reserve_is_used_for_failover_and_freed_afterwards() {
+let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
+(nodes[3].capacity, nodes[3].reserve) = (Some(8), 7);
+let mut placements: Vec<_> = (0..8).map(|partition| placement(1, partition, &ids(&[1, 2, 3]))).collect();
+for (state, held) in [(NodeState::Active, 1), (NodeState::Draining, 8), (NodeState::Active, 1)] {
+nodes[0].state = state;
+settle(0, &nodes, &[hub(1, Survive::Host, 3)], &mut placements);
+assert_eq!(loads(&placements)[&NodeId(4)], held);
+}
 }

@@ -5,6 +5,8 @@
 mod apply;
 mod definition;
 pub mod placement;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
