@@ -297,12 +297,15 @@ pub(crate) mod tests {
         assert_eq!(layout.placement(HubId(1), PartitionId(1)), None);
     }
 
-#[test]
-fn a_new_hub_leaves_the_reserve_free() {
-let nodes = (1..=3).map(|id| NodeView { capacity: Some(5), reserve: 3, ..node(id) }).collect();
-let layout = Layout { nodes, ..Layout::default() };
-assert_eq!([2, 3].map(|count| layout.first_placements(count, &ReplicasWanted::default()).is_ok()), [true, false]);
-}
+    #[test]
+    fn a_new_hub_leaves_the_reserve_free() {
+        let nodes = (1..=3).map(|id| NodeView { capacity: Some(5), reserve: 3, ..node(id) }).collect();
+        let layout = Layout { nodes, ..Layout::default() };
+        assert_eq!(
+            [2, 3].map(|count| layout.first_placements(count, &ReplicasWanted::default()).is_ok()),
+            [true, false]
+        );
+    }
 
     #[test]
     fn the_last_node_takes_new_hubs_whatever_its_number() {

@@ -235,10 +235,12 @@ fn no_drain_and_no_shrinking_is_let_through_for_a_node_that_is_silent() {
 
 #[test]
 fn a_label_excludes_seed_nodes_while_three_others_remain() {
-let mut nodes = lopsided(&[5], in_region);
-for node in &mut nodes[..2] { node.labels.insert("seed_eligible".to_owned(), "false".to_owned()); }
-assert_eq!(joined(&nodes[..3]), ids(&[1, 2, 3]));
-let mut seeds = joined(&nodes);
-seeds.sort_unstable();
-assert_eq!(seeds, ids(&[3, 4, 5]));
+    let mut nodes = lopsided(&[5], in_region);
+    for node in &mut nodes[..2] {
+        node.labels.insert("seed_eligible".to_owned(), "false".to_owned());
+    }
+    assert_eq!(joined(&nodes[..3]), ids(&[1, 2, 3]));
+    let mut seeds = joined(&nodes);
+    seeds.sort_unstable();
+    assert_eq!(seeds, ids(&[3, 4, 5]));
 }

@@ -601,12 +601,12 @@ fn no_second_witness_comes_while_the_first_has_yet_to_leave() {
 
 #[test]
 fn a_reserve_is_used_for_failover_and_freed_afterwards() {
-let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
-(nodes[3].capacity, nodes[3].reserve) = (Some(8), 7);
-let mut placements: Vec<_> = (0..8).map(|partition| placement(1, partition, &ids(&[1, 2, 3]))).collect();
-for (state, held) in [(NodeState::Active, 1), (NodeState::Draining, 8), (NodeState::Active, 1)] {
-nodes[0].state = state;
-settle(0, &nodes, &[hub(1, Survive::Host, 3)], &mut placements);
-assert_eq!(loads(&placements)[&NodeId(4)], held);
-}
+    let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
+    (nodes[3].capacity, nodes[3].reserve) = (Some(8), 7);
+    let mut placements: Vec<_> = (0..8).map(|partition| placement(1, partition, &ids(&[1, 2, 3]))).collect();
+    for (state, held) in [(NodeState::Active, 1), (NodeState::Draining, 8), (NodeState::Active, 1)] {
+        nodes[0].state = state;
+        settle(0, &nodes, &[hub(1, Survive::Host, 3)], &mut placements);
+        assert_eq!(loads(&placements)[&NodeId(4)], held);
+    }
 }

@@ -25,11 +25,16 @@ fn chosen(service: &Service, nodes: &[NodeView], state_of_first: HostState) -> V
 #[test]
 fn commands_need_the_edition_and_the_current_revision() {
     let mut machine = Machine::new();
-    let (noted, outdated) = ([Effect::Reply(Reply::Noted)], [Effect::Reply(Reply::Refused(Refusal::PlanOutdated))]);
+    let (noted, outdated) =
+        ([Effect::Reply(Reply::Noted)], [Effect::Reply(Reply::Refused(Refusal::PlanOutdated))]);
     let stored = |machine: &Machine| services(&machine.rows).unwrap().remove(0);
     let change = |service: &Service, action| Command::ChangeService(ChangeService::of(service, action));
     let assign = |service: &Service| {
-        Command::AssignService(AssignService { name: service.name.clone(), revision: service.revision, nodes: vec![2, 1, 2] })
+        Command::AssignService(AssignService {
+            name: service.name.clone(),
+            revision: service.revision,
+            nodes: vec![2, 1, 2],
+        })
     };
     let import = Command::ChangeService(ChangeService::import(&service(2, &[])).unwrap());
     assert_eq!(machine.apply(import.clone()), [Effect::Reply(Reply::Refused(Refusal::NodesOlder))]);
@@ -46,7 +51,11 @@ fn commands_need_the_edition_and_the_current_revision() {
 
     assert_eq!(machine.apply(change(&active, ServiceAction::Purge)), noted);
     assert_eq!(machine.apply(import), noted);
-    assert_eq!(machine.apply(change(&imported, ServiceAction::Undelete)), outdated, "it named the purged service");
+    assert_eq!(
+        machine.apply(change(&imported, ServiceAction::Undelete)),
+        outdated,
+        "it named the purged service"
+    );
 }
 
 #[test]
@@ -61,7 +70,8 @@ fn old_versions_are_dropped_unless_they_are_in_use() {
 
 #[test]
 fn instances_spread_over_both_kinds_of_domain_and_then_stay() {
-    let nodes = [node(1, "/a", "u", ""), node(2, "/a", "v", ""), node(3, "/b", "u", ""), node(4, "/b", "v", "")];
+    let nodes =
+        [node(1, "/a", "u", ""), node(2, "/a", "v", ""), node(3, "/b", "u", ""), node(4, "/b", "v", "")];
     let next = |now: &[u64]| chosen(&service(2, now), &nodes, HostState::Available);
     assert_eq!(next(&[]), [1, 4]);
     assert_eq!(next(&[1, 2]), [1, 4]);
@@ -89,5 +99,8 @@ fn every_node_includes_new_nodes_but_only_eligible_ones() {
         NodeView { witness: true, ..labelled(4) },
         NodeView { state: NodeState::Draining, ..labelled(5) },
     ];
-    assert_eq!(chosen(&Service { labels, ..service(EVERY_NODE, &[1, 5]) }, &nodes, HostState::Available), [1, 2]);
+    assert_eq!(
+        chosen(&Service { labels, ..service(EVERY_NODE, &[1, 5]) }, &nodes, HostState::Available),
+        [1, 2]
+    );
 }

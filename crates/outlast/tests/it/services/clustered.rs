@@ -20,7 +20,10 @@ fn first(cluster: &Cluster) -> &Server {
 
 fn start_orders(server: &Server, numbers: Range<u32>) {
     for number in numbers {
-        server.ask_until(&words(&format!("instance start order --id o{number} --input {number}")), Value::is_object);
+        server.ask_until(
+            &words(&format!("instance start order --id o{number} --input {number}")),
+            Value::is_object,
+        );
     }
 }
 
@@ -58,7 +61,10 @@ fn a_hosted_worker_finishes_orders_through_process_and_node_kills() {
     killed.iter().copied().for_each(kill);
     finish_orders(first(&cluster), 3..6);
     until_reported(first(&cluster), "service show shop", "ended by signal 9");
-    let workers = until_it_is(|| ready_on(first(&cluster), "shop", ALL), |now| now.iter().all(|it| !killed.contains(it)));
+    let workers = until_it_is(
+        || ready_on(first(&cluster), "shop", ALL),
+        |now| now.iter().all(|it| !killed.contains(it)),
+    );
 
     let pair = cluster.ask_until(0, &words("service show pair"), |it| it["ready"] == 2);
     let (lost, other) = if pair["instances"][1]["node"] == "n2" { (1, 2) } else { (2, 1) };

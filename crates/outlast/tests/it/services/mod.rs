@@ -31,7 +31,8 @@ fn ready_on(server: &Server, service: &str, nodes: &[&str]) -> Vec<u64> {
     let instances = |shown: &Value| shown["instances"].as_array().cloned().unwrap_or_default();
     let shown = server.ask_until(&["service", "show", service], |shown| {
         let all = instances(shown);
-        all.len() == nodes.len() && all.iter().zip(nodes).all(|(it, node)| it["node"] == *node && it["state"] == "ready")
+        all.len() == nodes.len()
+            && all.iter().zip(nodes).all(|(it, node)| it["node"] == *node && it["state"] == "ready")
     });
     instances(&shown).iter().map(|it| it["pid"].as_u64().expect("a ready instance has a process")).collect()
 }
@@ -53,6 +54,9 @@ fn process_field(pid: u64, name: &str) -> Option<String> {
 
 fn until_ended(pids: &[u64]) {
     for pid in pids {
-        until_it_is(|| process_field(*pid, "State:"), |state| state.as_ref().is_none_or(|it| it.starts_with('Z')));
+        until_it_is(
+            || process_field(*pid, "State:"),
+            |state| state.as_ref().is_none_or(|it| it.starts_with('Z')),
+        );
     }
 }

@@ -104,14 +104,22 @@ fn no_process_outlives_its_instance_shim_or_node() {
 fn artifacts_are_verified_and_probes_restart_instances() {
     let scratch = Scratch::new();
     let server = start(&scratch);
-    let (directory, python) = (scratch.join("").display().to_string(), given("OUTLAST_PYTHON").display().to_string());
+    let (directory, python) =
+        (scratch.join("").display().to_string(), given("OUTLAST_PYTHON").display().to_string());
     fs::write(scratch.join("run.sh"), "echo unpacked; exec sleep 600").unwrap();
     Program::start(Command::new("tar").args(words("czf app.tgz run.sh")).current_dir(&directory)).succeeded();
     let hash = format!("{:x}", Sha256::digest(fs::read(scratch.join("app.tgz")).unwrap()));
     let serve = r#"exec "$0" -m http.server --bind 127.0.0.1 --directory "$1" "$OUTLAST_SERVICE_PORT""#;
-    create(&server, "web --instances 1 --probe http:/run.sh --wait", &["sh", "-c", serve, &python, &directory]);
+    create(
+        &server,
+        "web --instances 1 --probe http:/run.sh --wait",
+        &["sh", "-c", serve, &python, &directory],
+    );
     let resolved = until_reported(&server, "service resolve web", "127.0.0.1:");
-    let artifact = format!("--instances 1 --artifact http://{}/app.tgz", resolved["endpoints"][0]["address"].as_str().unwrap());
+    let artifact = format!(
+        "--instances 1 --artifact http://{}/app.tgz",
+        resolved["endpoints"][0]["address"].as_str().unwrap()
+    );
 
     create(&server, &format!("good {artifact} --sha256 {hash} --probe exec:true --wait"), &["sh", "run.sh"]);
     until_reported(&server, "service logs good", "unpacked");
@@ -133,7 +141,8 @@ fn a_declared_service_runs_and_is_restored_stopped() {
     let server = start(&scratch);
     let [file, store] = ["cluster.toml", "store"].map(|name| scratch.join(name).display().to_string());
     for seconds in [600, 601] {
-        let text = format!("[hubs.orders]\n[services.idle]\ninstances = -1\nrun.command = ['sleep', '{seconds}']");
+        let text =
+            format!("[hubs.orders]\n[services.idle]\ninstances = -1\nrun.command = ['sleep', '{seconds}']");
         fs::write(&file, text).unwrap();
         let plan = server.ask(&["cluster", "apply", &file]);
         server.ask(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().unwrap()]);
