@@ -52,8 +52,9 @@ def compare_with_backup(_: task.ActivityContext, hub: str) -> str:
     while "result" not in job:  # The server holds each request for a second.
         job = admin_api(f"backup/tasks/{job['id']}")
     diff = job["result"]["diff"]
-    lost, gained, changed = (diff["instances"][it] + diff["entities"][it] for it in ("added", "removed", "changed"))
-    return f"a restore would drop {lost} instances and entities, bring back {gained} and change {changed}"
+    kinds = [diff[kind] for kind in ("instances", "entities", "collections") if kind in diff]
+    lost, gained, changed = (sum(kind[it] for kind in kinds) for it in ("added", "removed", "changed"))
+    return f"a restore would drop {lost} instances, entities and collections, bring back {gained} and change {changed}"
 
 
 def admin_api(path: str, body: object = None) -> Any:

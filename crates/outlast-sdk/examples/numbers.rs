@@ -1,0 +1,1 @@
+../../../samples/numbers/numbers.rs
