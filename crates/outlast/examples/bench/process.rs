@@ -31,7 +31,7 @@ pub(crate) struct Server {
     settings: Settings,
     /// Address for clients and workers.
     pub(crate) grpc: String,
-    http: SocketAddr,
+    pub(crate) http: SocketAddr,
 }
 
 /// Settings, as variables of the environment.

@@ -6,14 +6,14 @@
 
 use std::time::{Duration, Instant};
 
-use outlast_sdk::{Client, entity};
+use outlast_sdk::{Client, Worker, entity};
 use serde::{Deserialize, Serialize};
 
 use super::{Protocol, SYNCS, WAIT, many, worker};
 use crate::process::{Server, used};
 
-const SIGNALLERS: usize = 64;
-const SIGNALS: usize = 40_000;
+pub(super) const SIGNALLERS: usize = 64;
+pub(super) const SIGNALS: usize = 40_000;
 /// Entity batches counted by the server.
 const BATCHES: &str = "outlast_entity_batches_total";
 /// Operations in a batch, and operations in a commit, at least on average: an eighth of the signallers.
@@ -36,7 +36,7 @@ impl Tally {
 
 pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
     let client = Client::new(&server.grpc)?;
-    let worker = worker(&server, Protocol::Batched).entity::<Tally>().start()?;
+    let worker = tally_worker(&server).start()?;
     signals(&client, "warm", SIGNALLERS).await?;
     let (server_before, own_before) = (server.used()?, used("self")?);
     let (syncs, batches) = (server.counter(SYNCS)?, server.counter(BATCHES)?);
@@ -62,8 +62,12 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
     ))
 }
 
+pub(super) fn tally_worker(server: &Server) -> Worker {
+worker(server, Protocol::Batched).entity::<Tally>()
+}
+
 /// Signals `key` so often and waits until all of it is in the state.
-async fn signals(client: &Client, key: &str, count: usize) -> anyhow::Result<()> {
+pub(super) async fn signals(client: &Client, key: &str, count: usize) -> anyhow::Result<()> {
     let before = sum(client, key).await?;
     many(count, SIGNALLERS, |_| {
         let operations = client.signal::<Tally>(key);

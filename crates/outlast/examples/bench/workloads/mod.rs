@@ -22,6 +22,7 @@ mod recover;
 mod replace;
 mod search;
 mod timers;
+mod transactions;
 mod waiting;
 
 use std::time::Duration;
@@ -34,7 +35,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 29] = [
+pub(crate) const NAMES: [&str; 30] = [
     "machine",
     "idle",
     "latency",
@@ -42,6 +43,7 @@ pub(crate) const NAMES: [&str; 29] = [
     "latency_speculative",
     "event",
     "entity",
+    "transactions",
     "payloads",
     "fan_out",
     "fan_out_batched",
@@ -100,6 +102,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "latency_speculative" => latency::run(server, Protocol::Batched, 2.0).await,
         "event" => event::run(server).await,
         "entity" => entity::run(server).await,
+"transactions" => transactions::run(server).await,
         "payloads" => payloads::run(server).await,
         "fan_out" => fan_out::run(server, Protocol::Published).await,
         "fan_out_batched" => fan_out::run(server, Protocol::Batched).await,
