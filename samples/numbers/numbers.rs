@@ -120,7 +120,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let [generator, recorder] = ["generator", "recorder"].map(|hub| Store::new(server.clone().named(hub)));
     let shutdown = tokio::signal::ctrl_c();
     match std::env::args().nth(1).as_deref() {
-        Some("generator") => generator.serve(&Generator { recorder: recorder.partition(0) }, shutdown).await?,
+        Some("generator") => {
+            generator.serve(&Generator { recorder: recorder.partition(0) }, shutdown).await?
+        }
         Some("recorder") => recorder.serve(&Recorder { generator: generator.partition(0) }, shutdown).await?,
         _ => return Err("usage: numbers generator|recorder".into()),
     }

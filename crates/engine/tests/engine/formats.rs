@@ -109,7 +109,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited: what a later change adds is in a file of its own.
-const ENTRIES: [&str; 9] = [
+const ENTRIES: [&str; 10] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -119,8 +119,9 @@ const ENTRIES: [&str; 9] = [
     "entries-leases.txt",
     "entries-singletons.txt",
     "entries-imports.txt",
+    "entries-collections.txt",
 ];
-const ROWS: [&str; 9] = [
+const ROWS: [&str; 10] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -130,6 +131,7 @@ const ROWS: [&str; 9] = [
     "rows-singletons.txt",
     "rows-children.txt",
     "rows-purges.txt",
+    "rows-collections.txt",
 ];
 
 #[test]

@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by stopping")]
 
 mod catalog;
+mod collections;
 mod edges;
 mod editions;
 mod entities;

@@ -21,7 +21,7 @@ use prost::Message as _;
 use crate::entity_words;
 use crate::support::{LEASE, LINEAGE, Machine, Memory, raise_epoch};
 use crate::words::{self, Words};
-use crate::{feed, imports, payloads, schedules};
+use crate::{collections, feed, imports, payloads, schedules};
 
 pub(crate) struct Script {
     machine: Machine,
@@ -82,6 +82,8 @@ impl Script {
             }
             "export" => self.exported.export(&mut self.machine, words.id()),
             "import" => self.apply(self.exported.import(&words, request(&words))),
+            "transact" => self.apply(collections::transact(&words, request(&words))),
+            "items" => collections::show(&mut self.machine, words.id()),
             "purges" => imports::purge_records(&mut self.machine),
             "report-backup" => self.apply(feed::report_backup(&words)),
             "lead" => self.lead(),

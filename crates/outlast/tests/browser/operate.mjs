@@ -161,6 +161,8 @@ async function everyPageIsAccessible() {
     recovery: "nothing to recover",
     workers: "Standby",
     entities: "No entities match",
+    collections: "stock",
+    "collection?name=stock&partition=0": "bolts",
     schedules: "yearly",
     approvals: "Nothing awaits approval",
     audit: "admin",

@@ -43,6 +43,7 @@ mod seeds;
 mod server;
 mod services;
 mod sites;
+mod stateful;
 mod stores;
 mod tour;
 mod until;

@@ -63,7 +63,7 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
 }
 
 pub(super) fn tally_worker(server: &Server) -> Worker {
-worker(server, Protocol::Batched).entity::<Tally>()
+    worker(server, Protocol::Batched).entity::<Tally>()
 }
 
 /// Signals `key` so often and waits until all of it is in the state.

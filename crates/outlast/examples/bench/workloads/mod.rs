@@ -102,7 +102,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "latency_speculative" => latency::run(server, Protocol::Batched, 2.0).await,
         "event" => event::run(server).await,
         "entity" => entity::run(server).await,
-"transactions" => transactions::run(server).await,
+        "transactions" => transactions::run(server).await,
         "payloads" => payloads::run(server).await,
         "fan_out" => fan_out::run(server, Protocol::Published).await,
         "fan_out_batched" => fan_out::run(server, Protocol::Batched).await,

@@ -23,7 +23,8 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
 
     let partition = Store::new(TaskHub::new(&format!("http://{}", server.http))?).partition(0);
     let puts = rate(SIGNALS, many(SIGNALS, SIGNALLERS, |it| reset(partition.clone(), it % KEYS))).await?;
-    let updates = rate(UPDATES, many(UPDATES, SIGNALLERS, |it| increment(partition.clone(), it % KEYS))).await?;
+    let updates =
+        rate(UPDATES, many(UPDATES, SIGNALLERS, |it| increment(partition.clone(), it % KEYS))).await?;
     let total: usize = COUNTERS.scan(&partition, "").await?.iter().map(|(_, count)| count).sum();
     anyhow::ensure!(total == UPDATES, "{UPDATES} increments added up to {total}");
     Ok(format!("{puts:.0} writes/s · {updates:.0} read-modify-writes/s · {entities:.0} entity operations/s"))

@@ -36,7 +36,7 @@ pub(crate) fn run(server: &Server, command: &str) -> Value {
 
 /// Runs a command that must fail with an error code, and returns its output.
 #[track_caller]
-fn refused(server: &Server, command: &str, code: &str) -> String {
+pub(crate) fn refused(server: &Server, command: &str, code: &str) -> String {
     let mut program = server.outlast(&words(command));
     let (status, output) = (program.ended(), program.so_far());
     assert!(

@@ -47,6 +47,7 @@ fn operators_use_the_explorer_before_and_after_the_loss_of_quorum() {
     run("hub create default --partitions 2");
     run("hub create fragile --partitions 1 --replicas 1");
     cluster.has_leaders();
+    run("dictionary put stock bolts 40");
     run("schedule create yearly --orchestration order --every 365d");
     let token = |arguments: &str| run(&format!("credential create {arguments}"))["token"].clone();
     std::fs::create_dir(scratch.join("archive")).expect("the scratch directory is writable");
