@@ -4,6 +4,7 @@
 //! catalogs/<cluster>-<audit number>                 CatalogSnapshot
 //! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery left behind
 //! recoveries/<cluster id>                           ClusterRecovery
+//! links/*, link-requests/*                          see `link`
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each

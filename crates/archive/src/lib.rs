@@ -10,6 +10,7 @@
 mod error;
 pub mod frame;
 mod layout;
+pub mod link;
 pub mod mutants;
 pub mod objects;
 mod partition_log;

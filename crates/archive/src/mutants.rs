@@ -1,6 +1,6 @@
 //! Seeded bugs that the simulator must detect. Without the `mutants` feature they compile away.
 
-/// Every name that is passed to [`active`].
+/// The bugs of backup, restore and recovery.
 pub const ALL: &[&str] = &[
     "staged-deletions-lost",
     "existing-segment-taken-for-ours",
@@ -14,6 +14,16 @@ pub const ALL: &[&str] = &[
     "recovery-keeps-its-lineage",
 ];
 
+/// The bugs of links, which have a simulation of their own.
+pub const LINKS: &[&str] = &[
+    "link-record-overwritten",
+    "link-lease-not-awaited",
+    "superseded-owner-serves",
+    "switchover-without-freeze",
+    "switchover-ignores-barriers",
+    "owner-retired-without-its-tail",
+];
+
 #[cfg(feature = "mutants")]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
@@ -22,14 +32,17 @@ thread_local! {
 /// Switches one bug on for this thread, or all off.
 #[cfg(feature = "mutants")]
 pub fn set(name: Option<&'static str>) {
-    assert!(name.is_none_or(|name| ALL.contains(&name)), "seeded bug {name:?} is in ALL");
+    assert!(
+        name.is_none_or(|name| ALL.contains(&name) || LINKS.contains(&name)),
+        "seeded bug {name:?} is listed"
+    );
     ACTIVE.set(name);
 }
 
 /// Whether the bug is switched on for this thread.
 #[cfg(feature = "mutants")]
 pub fn active(name: &str) -> bool {
-    debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
+    debug_assert!(ALL.contains(&name) || LINKS.contains(&name), "seeded bug {name} is listed");
     ACTIVE.get() == Some(name)
 }
 

@@ -80,6 +80,15 @@ impl Timeline {
         fallback.ok_or_else(|| Error::NoRestorePoint(explain(at, &ranges)))
     }
 
+    /// The last archived index of each partition. Together they need not be a consistent cut.
+    pub async fn ends(&mut self) -> Result<Vec<u64>, Error> {
+        let mut ends = Vec::new();
+        for log in &mut self.logs {
+            ends.push(log.at_or_before(u64::MAX).await?.map_or(0, |end| end.index));
+        }
+        Ok(ends)
+    }
+
     async fn cut_at(&mut self, at: Timestamp) -> Result<Option<Cut>, Error> {
         if self.floor.is_some_and(|floor| at < floor) || self.ceiling.is_some_and(|ceiling| at > ceiling) {
             return Ok(None);

@@ -5,6 +5,7 @@
 
 mod entries;
 pub mod recovery;
+pub mod standby;
 mod table;
 
 use std::path::{Path, PathBuf};

@@ -118,6 +118,15 @@ impl StagedTable {
         Ok(self.tables.store(Batch { writes: writes.collect(), applied }, Durability::Checkpoint)?)
     }
 
+    /// Stores pending changes and frees the cached rows.
+    pub(super) fn flush(&mut self) -> Result<(), Error> {
+        if self.changed_bytes > 0 {
+            self.checkpoint()?;
+            self.rows = WorkingSet::new();
+        }
+        Ok(())
+    }
+
     fn bound_memory(&mut self) -> Result<(), Error> {
         self.rows.forget_many_ranges();
         if self.rows.bytes().max(self.changed_bytes) > BATCH_BYTES {

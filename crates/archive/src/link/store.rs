@@ -1,0 +1,109 @@
+//! A link's objects in the store.
+//!
+//! ```text
+//! links/<hub>/records/<number>       Record
+//! links/<hub>/heartbeats/<cluster>   Heartbeat
+//! links/<hub>/losses/<request>       Loss
+//! link-requests/<cluster>            changes when a standby asks that cluster for a link
+//! ```
+
+use bytes::Bytes;
+use engine::catalog::backup::BACKUP_SINCE;
+
+use super::{Heartbeat, Loss, Record, State};
+use crate::{Bucket, Error, mutants};
+
+/// Access to the link of one hub name.
+#[derive(Debug, Clone)]
+pub struct LinkStore {
+    bucket: Bucket,
+    hub: String,
+}
+
+/// A value that changes whenever a standby asks `cluster` for a link. One read covers all its hubs.
+pub async fn pending_request(bucket: &Bucket, cluster: &str) -> Result<Option<Bytes>, Error> {
+    bucket.store.get(&format!("link-requests/{cluster}")).await
+}
+
+impl LinkStore {
+    /// Objects get the first cluster version with links, so that an owner can read those of an upgraded standby.
+    pub fn new(bucket: Bucket, hub: &str) -> Self {
+        Self { bucket: Bucket { edition: BACKUP_SINCE, ..bucket }, hub: hub.to_owned() }
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("links/{}/{name}", self.hub)
+    }
+
+    fn record_path(&self, number: u64) -> String {
+        self.path(&format!("records/{number:020}"))
+    }
+
+    async fn record(&self, number: u64) -> Result<Option<Record>, Error> {
+        let path = self.record_path(number);
+        match self.bucket.find::<Record>(&path).await? {
+            Some(record) if State::try_from(record.state).is_err() => Err(Error::Newer(path)),
+            Some(record) if record.number != number => Err(Error::corrupt(&path, "it has another number")),
+            found => Ok(found),
+        }
+    }
+
+    /// The newest record, by a listing.
+    pub async fn newest(&self) -> Result<Option<Record>, Error> {
+        match self.bucket.list_indexes(&self.path("records")).await?.into_keys().next_back() {
+            Some(number) => self.read_on(number).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Reads from a known record to the newest one, or to the end of its link.
+    ///
+    /// The known record must still exist. Otherwise an unmounted directory would seem to confirm it.
+    pub async fn read_on(&self, known: u64) -> Result<Record, Error> {
+        let mut next = self.record(known + 1).await?;
+        let mut record = self.record(known).await?.ok_or_else(|| Error::Missing(self.record_path(known)))?;
+        while let Some(newer) = next.filter(|_| record.state() != State::Ended) {
+            next = self.record(newer.number + 1).await?;
+            record = newer;
+        }
+        Ok(record)
+    }
+
+    /// Writes a record unless its number is taken. Returns whether the store now holds this one.
+    pub async fn append(&self, record: &Record) -> Result<bool, Error> {
+        let path = self.record_path(record.number);
+        if mutants::active("link-record-overwritten") {
+            return self.bucket.put(&path, record).await.map(|()| true);
+        }
+        // A put that the client retried may have collided with itself.
+        Ok(self.bucket.create(&path, record).await?
+            || self.record(record.number).await?.as_ref() == Some(record))
+    }
+
+    /// Makes the owner look for this link.
+    pub async fn notify_owner(&self, record: &Record) -> Result<(), Error> {
+        let value = format!("{} {}", self.hub, record.number);
+        self.bucket.put(&format!("link-requests/{}", record.owner.cluster), &value).await
+    }
+
+    /// A cluster's last heartbeat. A corrupt one counts as none.
+    pub async fn heartbeat(&self, cluster: &str) -> Result<Option<Heartbeat>, Error> {
+        match self.bucket.find(&self.path(&format!("heartbeats/{cluster}"))).await {
+            Err(Error::Corrupt { .. }) => Ok(None),
+            found => found,
+        }
+    }
+
+    pub(super) async fn put_heartbeat(&self, cluster: &str, heartbeat: &Heartbeat) -> Result<(), Error> {
+        self.bucket.put(&self.path(&format!("heartbeats/{cluster}")), heartbeat).await
+    }
+
+    /// What a failover lost, once the old owner has reported it.
+    pub async fn loss(&self, request: u64) -> Result<Option<Loss>, Error> {
+        self.bucket.find(&self.path(&format!("losses/{request:020}"))).await
+    }
+
+    pub(super) async fn put_loss(&self, request: u64, loss: &Loss) -> Result<(), Error> {
+        self.bucket.create(&self.path(&format!("losses/{request:020}")), loss).await.map(drop)
+    }
+}
