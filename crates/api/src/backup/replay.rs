@@ -65,6 +65,9 @@ pub struct ReplayRequest {
     /// Archive ID. Requires `since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<String>,
+    /// Selects what a failover lost, by the number of its receipt. Excludes `since`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failover: Option<u64>,
     /// The task hub that receives the commands. By default the same one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub into: Option<String>,

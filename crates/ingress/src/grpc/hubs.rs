@@ -17,12 +17,12 @@ use super::call::Call;
 use super::serve::{Phase, Shared};
 use super::status;
 
-/// Answers once the hub can take work: workers ask this before they open their stream.
+/// Answers once the hub can take work, and on its standby: workers ask this before they open their stream.
 pub(super) async fn hello(call: Call, (): ()) -> Result<(), Status> {
     if *call.shared.phase.borrow() != Phase::Serving {
         return Err(Shared::stopping());
     }
-    call.hub().await.map(drop)
+    super::workers::standby::must_wait(&call).await.map(drop)
 }
 
 /// Creates the call's task hub. `recreateIfExists`, meant for tests, permanently removes an existing hub and

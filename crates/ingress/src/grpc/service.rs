@@ -27,7 +27,7 @@ use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{Latest, answers, batch, batched, dapr, stream, token_recovery};
+use super::workers::{Latest, answers, batch, batched, dapr, standby, token_recovery};
 use super::{deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status};
 use crate::auth::ClientConnection;
 use crate::unread::Unread;
@@ -189,7 +189,9 @@ fn route(caller: Caller) -> Answer {
         Rpc::AbandonTaskOrchestratorWorkItem => caller.unary(answers::abandon_turn),
         Rpc::CreateTaskHub => caller.unary(hubs::create),
         Rpc::DeleteTaskHub => caller.unary(hubs::delete),
-        Rpc::GetWorkItems => caller.streaming(|call, asked| stream::get_work_items(call, asked).map_ok(body)),
+        Rpc::GetWorkItems => {
+            caller.streaming(|call, asked| standby::get_work_items(call, asked).map_ok(body))
+        }
         Rpc::StreamInstanceHistory => caller.streaming(history::stream),
         Rpc::RestartInstance => caller.unary(rerun::restart),
         Rpc::RewindInstance => caller.unary(rerun::rewind),

@@ -79,6 +79,14 @@ pub(super) fn hub(error: &HubError) -> Status {
     let (kind, code) = match error {
         HubError::NotFound(_) => (&codes::HUB_NOT_FOUND, Code::NotFound),
         HubError::Deleted(_) => (&codes::HUB_DELETED, Code::NotFound),
+        HubError::Standby(_, owner) => {
+            let mut status = coded(&codes::HUB_ON_STANDBY, Code::Unavailable, error.to_string());
+            if let Ok(owner) = MetadataValue::try_from(owner.as_str()) {
+                status.metadata_mut().insert("outlast-owner", owner);
+            }
+            return status;
+        }
+        HubError::Unconfirmed(_) => (&codes::LINK_UNCONFIRMED, Code::Unavailable),
         HubError::Exists(_) => (&codes::HUB_EXISTS, Code::AlreadyExists),
         HubError::NotDeleted(_) => (&codes::HUB_NOT_DELETED, Code::FailedPrecondition),
         HubError::InvalidName(_) => (&codes::HUB_NAME_INVALID, Code::InvalidArgument),

@@ -40,7 +40,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     // With TLS, the browser itself rejects a name that is not in the certificate.
     let hosts = app.authenticator.is_none().then_some(app.http.hosts_allowed.as_slice());
     // Load balancers probe these with any host or none, and they reveal nothing.
-    let checked = if ["/healthz", "/readyz"].contains(&route.as_str()) {
+    let checked = if ["/healthz", "/readyz", "/readyz/hubs/{hub}"].contains(&route.as_str()) {
         Ok(())
     } else {
         check(request.headers(), hosts)

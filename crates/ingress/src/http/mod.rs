@@ -20,6 +20,7 @@ mod functions;
 mod guard;
 mod id_parameter;
 mod leases;
+mod links;
 mod listing;
 mod node;
 #[cfg(test)]

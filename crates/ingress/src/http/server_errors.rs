@@ -37,6 +37,8 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
     let code = match error {
         HubError::NotFound(_) => &codes::HUB_NOT_FOUND,
         HubError::Deleted(_) => &codes::HUB_DELETED,
+        HubError::Standby(..) => &codes::HUB_ON_STANDBY,
+        HubError::Unconfirmed(_) => &codes::LINK_UNCONFIRMED,
         HubError::Exists(_) => &codes::HUB_EXISTS,
         HubError::NotDeleted(_) => &codes::HUB_NOT_DELETED,
         HubError::InvalidName(_) => &codes::HUB_NAME_INVALID,

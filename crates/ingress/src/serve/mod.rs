@@ -132,6 +132,9 @@ impl Server {
         listeners
             .spawn(server::recovery::run(Arc::clone(&backup), reached(phase.subscribe(), Phase::Draining)));
         listeners.spawn(server::upgrade::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Draining)));
+        let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
+        let stopped = reached(phase.subscribe(), Phase::Stopped);
+        listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), stopped));
         listeners.spawn(backup.run(reached(phase.subscribe(), Phase::Stopped)));
         let stopped = reached(phase.subscribe(), Phase::Draining);
         listeners.spawn(queued::run(Arc::clone(&node), stopped));

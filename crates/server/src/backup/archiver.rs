@@ -25,6 +25,8 @@ use crate::partition::core::Partition;
 use crate::partition::maintenance::{MaintenanceStatus, Signals};
 use crate::partition::messages::Unavailable;
 
+/// The longest upload interval of a linked hub, which bounds its standby's lag.
+const LINKED_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
@@ -88,7 +90,10 @@ impl Leader {
     }
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
-        let interval = self.service.node.config().backup.interval;
+        let mut interval = self.service.node.config().backup.interval;
+        if self.local_status().await.is_ok_and(|status| status.state.config.link.is_some()) {
+            interval = interval.min(LINKED_INTERVAL);
+        }
         let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
         // At most one. It runs beside the log upload, so that a long snapshot does not raise the RPO.
         let mut snapshots = JoinSet::new();
@@ -138,7 +143,10 @@ pub(super) fn problem(
     let late =
         status.exposed_since().filter(|since| now.since(*since) > rpo_warning || status.has_open_gap());
     let late = late.map(|since| format!("writes since {} are not restorable yet", archive::show_time(since)));
-    if status.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED) {
+    // A linked hub steps down without an operator.
+    if status.state.config.link.is_none()
+        && status.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED)
+    {
         return Some((&codes::HUB_SUPERSEDED, "a restored cluster has claimed its archive".to_owned()));
     }
     let cause = Some(progress.error.clone()).filter(|error| !error.is_empty()).or(late)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use archive::link::frozen_by;
 use archive::objects::Claim;
 use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreJob};
@@ -50,8 +51,14 @@ impl BackupService {
         if reasons.contains(FROZEN_SUPERSEDED) {
             return Err(BackupError::Superseded(name.to_owned()));
         }
+        if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
+            return Err(BackupError::Refused(format!(
+                "task hub {name:?} is frozen by a switchover or failover; see `outlast link status {name}`"
+            )));
+        }
         if let Some(reason) = reasons
             .iter()
+            .filter(|reason| frozen_by(reason).is_none())
             .find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason))
         {
             let next = RecoveryJob::frozen_by(reason)

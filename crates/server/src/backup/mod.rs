@@ -11,6 +11,7 @@ mod error;
 mod events;
 mod freeze;
 mod instance;
+mod link;
 mod manage;
 mod preview;
 mod replay;
@@ -59,6 +60,7 @@ pub struct BackupService {
     snapshots: Semaphore,
     stagings: Semaphore,
     tasks: Tasks,
+    links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
     verifications: watch::Sender<()>,
 }
@@ -72,6 +74,7 @@ impl BackupService {
             node,
             stores: store::Stores::default(),
             tasks: Tasks::default(),
+            links: link::LinkRuntime::default(),
             snapshots,
             stagings,
             verifications: watch::Sender::default(),

@@ -16,16 +16,16 @@ use crate::observe::codes::Code;
 /// Status matters most while the store is down, so it waits only briefly for the verification record.
 const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
 
-fn warning(code: &Code, detail: String) -> Warning {
+pub(super) fn warning(code: &Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
 }
 
-fn recorded(text: &str) -> Option<Warning> {
+pub(super) fn recorded(text: &str) -> Option<Warning> {
     BackupError::recorded(text).map(|error| warning(error.code(), error.to_string()))
 }
 
 /// Rounds up, so that a bound stays a bound.
-fn millis(span: Duration) -> u64 {
+pub(super) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 

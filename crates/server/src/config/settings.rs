@@ -620,6 +620,24 @@ pub const SETTINGS: &[Setting] = &[
         "24h",
         "How often the catalog leader verifies each backup by restoring it to a scratch file, and then applies retention.",
     ),
+    setting(
+        "link.address",
+        Kind::Text,
+        "auto",
+        "The address at which clients reach this cluster. The standby of a linked hub tells it to the clients that it refuses. `auto` is the catalog leader's gRPC listen address. Use the same value on all nodes.",
+    ),
+    setting(
+        "link.lag_warning",
+        span(SECOND, 24 * HOUR),
+        "30s",
+        "A link is reported as degraded, and refuses a switchover, when its standby is further behind than this.",
+    ),
+    setting(
+        "link.lease",
+        span(0, HOUR),
+        "0s",
+        "How long the owner of a linked hub serves without reading the backup store. A failover waits this out and needs no attestation, but a longer store outage stops the hub. `0s` disables the lease, and other values count as at least `3s`. A link takes the larger of its two clusters' values when it is created.",
+    ),
 ];
 
 #[cfg(test)]

@@ -63,6 +63,8 @@ pub struct Config {
     pub storage: Storage,
     /// `[backup]`
     pub backup: super::Backup,
+    /// `[link]`
+    pub link: super::Link,
     /// `[upgrade]`
     pub upgrade: Upgrade,
     /// `[events]`
@@ -312,6 +314,7 @@ impl Config {
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
             backup: super::Backup::read(&read),
+            link: super::Link::read(&read),
             hosting: super::Hosting::read(&read),
             upgrade: Upgrade { hold: read.flag("upgrade.hold"), binary_dir: read.file("upgrade.binary_dir") },
             events: Events {

@@ -35,6 +35,7 @@ pub fn deed(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
 pub fn barred(refusal: Refusal) -> &'static Code {
     match refusal {
         Refusal::NodesOlder => &codes::NODES_OLDER,
+        Refusal::Linked => &codes::LINK_REFUSED,
         Refusal::Locked => &codes::CLUSTER_LOCKED,
         Refusal::NeedsApproval => &codes::APPROVAL_MISSING,
         Refusal::ApprovedBySelf => &codes::APPROVAL_IMPOSSIBLE,

@@ -240,7 +240,10 @@ impl Hub {
         partition: PartitionId,
         command: Command,
     ) -> Result<Reply, Unavailable> {
-        self.ask_member(self.member(partition)?, Box::new(command), None).await
+        let is_maintenance = matches!(command, Command::Maintain(_) | Command::RaiseEpoch(_));
+        let reply = self.ask_member(self.member(partition)?, Box::new(command), None).await?;
+        // The link's lease may have expired while the entry committed.
+        if is_maintenance || self.gate().is_open() { Ok(reply) } else { Err(Unavailable::Unknown) }
     }
 
     pub(super) async fn ask_member(

@@ -17,12 +17,14 @@ use super::cluster::leases::steps::BY;
 use super::cluster::leases::unknown_writes::UnknownWrites;
 use super::hub::{Hub, mismatch};
 use super::layout::{Layout, ReplicasWanted, drained};
+use super::linked_hubs::check_owned;
 use super::opening::{CATALOG, code_of, place_of};
 use super::{ADMITTED_MAX, Member, Node, StartError};
 use crate::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use crate::observe::codes;
 use crate::partition::core::Halt;
 use crate::partition::executor::HubLinks;
+use crate::partition::link_gate::LinkGate;
 use crate::partition::log_writer;
 use crate::partition::mailbox::Admission;
 use crate::partition::messages::{Query, QueryResult, Unavailable};
@@ -60,6 +62,12 @@ pub enum HubError {
     /// Deleted, and still there to be brought back.
     #[error("task hub {0:?} is deleted; it can be undeleted until it is removed")]
     Deleted(String),
+    /// Another cluster owns it, at this address.
+    #[error("this cluster is the standby of task hub {0:?}, whose owner is at {1}; nothing was changed")]
+    Standby(String, String),
+    /// It is linked, and this node cannot read its ownership record.
+    #[error("cannot confirm in the backup store that this cluster owns task hub {0:?}; nothing was changed")]
+    Unconfirmed(String),
     /// Exists already.
     #[error("task hub {0:?} already exists")]
     Exists(String),
@@ -115,9 +123,10 @@ impl Node {
     /// A hub by name; created on first use where the settings allow it.
     pub async fn hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
         match self.open_hub_named(name) {
-            Some(hub) => Ok(hub),
+            Some(hub) if hub.gate().is_open() => Ok(hub),
+            Some(hub) => Box::pin(check_owned(hub)).await,
             // In a box: a call of an open hub does not carry the making of one around.
-            None => Box::pin(self.open_or_create_hub(name)).await,
+            None => Box::pin(async { check_owned(self.open_or_create_hub(name).await?).await }).await,
         }
     }
 
@@ -144,19 +153,22 @@ impl Node {
     /// wherever hubs are created on use.
     pub async fn known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
         if let Some(hub) = self.open_hub_named(name) {
-            return Ok(hub);
+            return check_owned(hub).await;
         }
         if name == HUB_DEFAULT {
             return self.hub(name).await;
         }
         validate(name)?;
-        self.open_known_hub(name).await
+        check_owned(self.open_known_hub(name).await?).await
     }
 
     /// Fails if the hub was deleted or removed while the caller waited.
     pub async fn check_open(&self, hub: &Hub) -> Result<(), HubError> {
         if self.open_hub_of(hub.id).is_some() {
             return Ok(());
+        }
+        if let standby @ HubError::Standby(..) = Box::pin(self.missing_hub(&hub.name)).await {
+            return Err(standby);
         }
         let is_kept = Box::pin(self.hubs()).await?.iter().any(|view| view.id == hub.id);
         let name = hub.name.clone();
@@ -168,7 +180,7 @@ impl Node {
         match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await,
-            None => Err(HubError::NotFound(name.to_owned())),
+            None => Err(Box::pin(self.missing_hub(name)).await),
         }
     }
 
@@ -520,6 +532,9 @@ impl Node {
     pub(super) async fn open_hub(&self, view: &HubView) -> Result<Arc<Hub>, HubError> {
         let _changing = self.changing_hubs.lock().await;
         self.apply_limits(view);
+        if let Some(hub) = self.hub_here(view.id) {
+            hub.gate().configure(&view.backup);
+        }
         // A restore has given the name to this hub. Hub ids only rise.
         if view.origin.is_some()
             && let Some(replaced) = self.open_hub_named(&view.name).filter(|open| open.id < view.id)
@@ -602,6 +617,7 @@ impl Node {
             schedules: one_for_each(view.partitions),
             lease: watch::Sender::default(),
             origin: view.origin.clone(),
+            gate: Arc::new(LinkGate::new(&view.backup, view.lineage().0, Arc::clone(&self.platform.clock))),
             signals: one_for_each(view.partitions),
             strangers: OtherAppWorkers::default(),
             presence: dispatch::Presence::new(Arc::clone(&self.platform.clock)),

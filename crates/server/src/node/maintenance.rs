@@ -125,7 +125,7 @@ impl Node {
         match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
-            None => Err(HubError::NotFound(name.to_owned())),
+            None => Err(Box::pin(self.missing_hub(name)).await),
         }
     }
 

@@ -20,6 +20,7 @@ mod hub_tasks;
 mod hubs;
 pub mod layout;
 mod limits;
+mod linked_hubs;
 mod locks;
 mod maintenance;
 mod member;

@@ -189,6 +189,7 @@ impl Node {
             tables,
             lineage: Lineage(key.lineage),
             tuning: Tuning {
+                gate: links.as_ref().map(|hub| Arc::clone(&hub.gate)),
                 feed: links.as_ref().and_then(|hub| hub.feed.clone()),
                 ..self.tuning(hub, machine, mode)
             },

@@ -75,6 +75,8 @@ pub struct HubLinks {
     pub presence: crate::dispatch::Presence,
     /// The backup that the hub was restored from, if any.
     pub origin: Option<Origin>,
+    /// Whether this cluster owns the hub.
+    pub gate: Arc<super::link_gate::LinkGate>,
     /// What each local replica has committed about freezes and backup, by partition.
     pub signals: Vec<watch::Sender<Signals>>,
 }

@@ -75,6 +75,7 @@ pub struct Signals {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Retained {
     /// As of the commit index: a leader's rows are ahead, and their progress may never commit. `None` until read.
     state: Option<Box<Maintenance>>,
@@ -84,6 +85,8 @@ pub(super) struct Retained {
     share: Option<Share>,
     last_command: u64,
     has_changed: bool,
+    /// Whether the link gate was closed at the last check.
+    is_gated: bool,
 }
 
 impl Retained {
@@ -179,10 +182,11 @@ impl Partition {
         tickets: &[Option<Ticket>],
         outputs: &mut Outputs,
     ) -> Result<bool, Halt> {
+        self.check_gate();
         let Request::Partition(Command::Maintain(command)) = request else {
             let is_refused = self.is_frozen()
                 && request.raises().is_none()
-                && !self.is_repair(request)
+                && (self.retained.is_gated || !self.is_repair(request))
                 && !mutants::active("frozen-leader-accepts-commands");
             if is_refused {
                 refuse(tickets, &Unavailable::Frozen, outputs);
@@ -229,12 +233,25 @@ impl Partition {
         }
     }
 
+    /// Freezes the leadership while another cluster may own the hub.
+    fn check_gate(&mut self) {
+        let is_gated = self.tuning.gate.as_ref().is_some_and(|gate| !gate.is_open());
+        self.retained.has_changed |= std::mem::replace(&mut self.retained.is_gated, is_gated) != is_gated;
+        if let Some(leader) = &mut self.leader {
+            leader.is_frozen |= is_gated;
+        }
+    }
+
     pub(super) fn is_thawed(&self) -> bool {
-        self.is_frozen() && !self.has_committed_freeze() && self.applied == self.committed
+        self.is_frozen()
+            && !self.retained.is_gated
+            && !self.has_committed_freeze()
+            && self.applied == self.committed
     }
 
     /// Restarts the leadership once the last freeze is cleared, which derives all refused work from the rows again.
     pub(super) fn resume_if_thawed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        self.check_gate();
         if self.is_thawed() {
             self.release(outputs)?;
             self.leave_office(outputs);
@@ -248,7 +265,11 @@ impl Partition {
         let state =
             self.retained.state.as_ref().filter(|_| std::mem::take(&mut self.retained.has_changed))?;
         let backup = state.config.is_enabled().then_some(state.config.generation);
-        Some(Signals { is_frozen: !state.freezes.is_empty(), backup, barrier: state.barrier })
+        Some(Signals {
+            is_frozen: self.retained.is_gated || !state.freezes.is_empty(),
+            backup,
+            barrier: state.barrier,
+        })
     }
 
     /// The committed maintenance state of this replica.

@@ -20,6 +20,7 @@ pub mod executor;
 pub mod jobs;
 mod leader;
 mod leader_tasks;
+pub mod link_gate;
 mod loading;
 pub mod log_writer;
 pub mod machine;

@@ -51,6 +51,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, St
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
         return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message must set `opening`"));
     };
+    Box::pin(super::standby::until_owned(&call)).await?;
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
     let shared = Arc::clone(&call.shared);

@@ -20,6 +20,7 @@ pub(super) mod message_limit;
 mod older_form;
 mod other_apps;
 pub(super) mod parts;
+pub(super) mod standby;
 pub(super) mod stream;
 pub(super) mod token_recovery;
 mod tokenless;

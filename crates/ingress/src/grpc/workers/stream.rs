@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// So many quiet looks make a ping: 20 to 25 seconds. Workers hang up after 120.
 const QUIET_LOOKS: u32 = 5;
 /// `WorkItem { healthPing: HealthPing {} }`.
-const PING: &[u8] = &[0x22, 0];
+pub(super) const PING: &[u8] = &[0x22, 0];
 /// Streams of one hub: each costs some kilobytes, whether anybody reads it or not.
 const WORKERS_MAX: usize = 10_000;
 /// Names and versions in a filter; a worker has as many functions as it has.
@@ -41,15 +41,7 @@ const FILTER_ENTRIES_MAX: usize = 20_000;
 /// What each of them is taken for, beside its text.
 const ENTRY_BYTES: usize = 64;
 
-/// Opens a worker's stream.
-pub(in crate::grpc) async fn get_work_items(
-    call: Call,
-    request: proto::GetWorkItemsRequest,
-) -> Result<WorkItems, Status> {
-    open(call, request, false, None).await
-}
-
-/// The same. `keeps`: the worker can keep orchestrations' code between their turns. `default_limit` is its
+/// Opens a worker's stream. `keeps`: the worker can keep orchestrations' code between their turns. `default_limit` is its
 /// work item limit unless it declares one.
 pub(super) async fn open(
     call: Call,

@@ -109,6 +109,9 @@ async fn replay(
             "`since` must be a time, and `from` and `archive` require it",
         ));
     }
+    if options.failover.is_some() && selector.at.is_some() {
+        return Err(Problem::new(&codes::BODY_INVALID, "`failover` and `since` exclude each other"));
+    }
     if until.is_some() && until <= selector.at {
         return Err(Problem::new(&codes::BODY_INVALID, "`until` must be later than `since`"));
     }

@@ -17,8 +17,8 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, data_loss, entities, feed, leases, queued, recoveries, schedules, session,
-    singletons, specification, upgrade,
+    access, backup, cluster, data_loss, entities, feed, leases, links, queued, recoveries, schedules,
+    session, singletons, specification, upgrade,
 };
 
 /// The routes of the admin API, one line per handler module.
@@ -36,6 +36,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         entities::routes::routes(),
         feed::routes::routes(),
         leases::routes::routes(),
+        links::routes(),
         queued::routes(),
         recoveries::routes(),
         data_loss::routes(),

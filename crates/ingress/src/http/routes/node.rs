@@ -10,6 +10,7 @@ use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 
+use crate::http::extract::HubPath;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
 use crate::http::route_table::{Route, declare_routes};
@@ -19,6 +20,7 @@ pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
         healthz => Need::Nothing,
         readyz => Need::Nothing,
+        hub_readyz => Need::Nothing,
         metrics => Need::Node(Action::Read),
         status => Need::Node(Action::Read),
         openapi => Need::Nothing,
@@ -54,6 +56,22 @@ async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
         }
         (false, _) => Err(Problem::new(&codes::NOT_READY, "the node is starting or stopping")),
     }
+}
+
+/// Readiness probe for one task hub: succeeds while this node accepts its writes.
+///
+/// It fails on the standby of a linked hub, so a load balancer can follow the owner.
+#[utoipa::path(
+    get, path = "/readyz/hubs/{hub}",
+    tag = "node", operation_id = "hubReady",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'static str, Problem> {
+    if !app.node()?.serves_hub(&hub) {
+        return Err(Problem::new(&codes::HUB_NOT_SERVED, "this node does not serve the task hub"));
+    }
+    readyz(State(app)).await
 }
 
 /// Returns Prometheus metrics.

@@ -5,8 +5,15 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// Routes that serve probes, metrics or documentation, and have no client operation.
-const UNTYPED: [&str; 6] =
-    ["/healthz", "/readyz", "/metrics", "/api/v1/openapi.json", "/api/v1/docs", "/api/v1/errors/{code}"];
+const UNTYPED: [&str; 7] = [
+    "/healthz",
+    "/readyz",
+    "/readyz/hubs/{hub}",
+    "/metrics",
+    "/api/v1/openapi.json",
+    "/api/v1/docs",
+    "/api/v1/errors/{code}",
+];
 
 /// The schema that a request body or response refers to, possibly as an alternative to `null`.
 fn schema_name(message: &Value) -> Option<&str> {

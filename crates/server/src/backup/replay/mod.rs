@@ -18,6 +18,7 @@ use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 
 use self::scan::{Found, Scan};
+pub(super) use self::scan::{client_request, for_each_applied};
 use super::{BackupError, BackupService, Selector};
 use crate::node::Hub;
 use crate::node::access::deed;
@@ -48,18 +49,27 @@ impl BackupService {
                 target.name
             )));
         }
-        let (archive, start) = self.replay_start(selector).await?;
+        let (archive, start) = match options.failover {
+            Some(id) => Box::pin(self.failover_cut(&selector.hub, id)).await?,
+            None => self.replay_start(selector).await?,
+        };
         if let Some(writer) =
             self.node.hubs().await?.iter().find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
         {
             // If the upload fails, the receipt shows where the archive ends.
             drop(Box::pin(self.create(&writer.name, Barrier::default())).await);
         }
-        let end = Timeline::load(&archive).await?.cut(None).await?;
+        let mut timeline = Timeline::load(&archive).await?;
+        let end = timeline.cut(None).await?;
+        // An owner that never returns leaves requests beyond the last consistent cut.
+        let ends = match options.failover {
+            Some(_) => timeline.ends().await?,
+            None => end.points.iter().map(|point| point.index).collect(),
+        };
         let (mut scan, scratch) = (Scan::new(request.clone(), archive.clone(), meter), self.scratch());
         let work = async move || {
-            for (partition, (start, end)) in (0..).zip(start.iter().zip(&end.points)) {
-                scan.read_partition(partition, *start, end.index, &scratch).await?;
+            for (partition, (start, end)) in (0..).zip(start.iter().zip(ends)) {
+                scan.read_partition(partition, *start, end, &scratch).await?;
             }
             Ok(scan)
         };

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{ReplayKind, ReplayOutcome, ReplayedCommand};
+use archive::link::LostRequest;
 use archive::stage::{Entries, Meter, Source, StagedTable};
 use archive::{Archive, show_time};
 use engine::catalog::backup::CutPoint;
@@ -64,29 +65,16 @@ impl Scan {
         scratch: &Scratch,
     ) -> Result<(), BackupError> {
         let (archive, meter) = (self.archive.clone(), Arc::clone(&self.meter));
-        let mut entries = Entries::open(&archive, partition, (start.index, last), &meter).await?;
-        let mut table = Source::open(&archive, partition, start, &meter)
-            .await?
-            .stage(&scratch.disk, &scratch.path)
-            .await?;
-        while let Some((id, entry)) = entries.next_entry().await? {
-            let digest = table.view(view::meta)?.digest;
-            let effects = table.replay(id, entry.as_ref())?;
-            let Some((at, Some(command))) = entry.map(|it| (Timestamp::from(it.at), it.command)) else {
-                continue;
-            };
-            if self.request.until.is_some_and(|until| at > until) {
-                break;
+        for_each_applied((&archive, partition), (start, last), scratch, &meter, &mut |applied, table| {
+            if self.request.until.is_some_and(|until| applied.at > until) {
+                return Ok(false);
             }
-            // A deduplicated retry repeats the first reply, but changes no row.
-            let was_applied =
-                effects.iter().any(|it| matches!(it, Effect::Reply(reply) if took_effect(reply)))
-                    && table.view(view::meta)?.digest != digest;
-            if was_applied && let Some(found) = self.select(partition, id.index, at, command) {
-                self.keep(found, &mut table)?;
+            if let Some(found) = self.select(partition, applied.index, applied.at, applied.command) {
+                self.keep(found, table)?;
             }
-        }
-        Ok(())
+            Ok(true)
+        })
+        .await
     }
 
     fn select(&mut self, partition: u32, index: u64, at: Timestamp, command: Command) -> Option<Found> {
@@ -140,6 +128,59 @@ impl Scan {
         }
         Ok(())
     }
+}
+
+/// A command that changed its partition.
+pub(in crate::backup) struct Applied {
+    pub(in crate::backup) index: u64,
+    pub(in crate::backup) at: Timestamp,
+    pub(in crate::backup) command: Command,
+}
+
+/// Replays the entries after `start` up to `last`, and visits those that took effect until `visit` returns `false`.
+pub(in crate::backup) async fn for_each_applied(
+    (archive, partition): (&Archive, u32),
+    (start, last): (CutPoint, u64),
+    scratch: &Scratch,
+    meter: &Meter,
+    visit: &mut dyn FnMut(Applied, &mut StagedTable) -> Result<bool, BackupError>,
+) -> Result<(), BackupError> {
+    let mut entries = Entries::open(archive, partition, (start.index, last), meter).await?;
+    let mut table =
+        Source::open(archive, partition, start, meter).await?.stage(&scratch.disk, &scratch.path).await?;
+    while let Some((id, entry)) = entries.next_entry().await? {
+        let digest = table.view(view::meta)?.digest;
+        let effects = table.replay(id, entry.as_ref())?;
+        let Some((at, Some(command))) = entry.map(|it| (Timestamp::from(it.at), it.command)) else {
+            continue;
+        };
+        // A deduplicated retry repeats the first reply, but changes no row.
+        let was_applied = effects.iter().any(|it| matches!(it, Effect::Reply(reply) if took_effect(reply)))
+            && table.view(view::meta)?.digest != digest;
+        if was_applied && !visit(Applied { index: id.index, at, command }, &mut table)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Describes a client's command for a receipt, also if it cannot be replayed.
+pub(in crate::backup) fn client_request(
+    (partition, index): (u32, u64),
+    at: Timestamp,
+    command: &Command,
+) -> Option<LostRequest> {
+    let (kind, id, name) = match command {
+        Command::Transact(_) => ("transaction", "", ""),
+        Command::PutSchedule(it) => ("schedule", it.name.as_str(), ""),
+        Command::ChangeSchedule(it) => ("schedule", it.name.as_str(), ""),
+        Command::ReleaseLock(it) => ("unlock", it.entity.as_str(), ""),
+        Command::ResumeEntity(it) => ("resume-entity", it.entity.as_str(), ""),
+        Command::ImportInstance(it) => ("import", it.instance.as_str(), ""),
+        other => describe(other).map(|(kind, id, name)| (kind.as_str(), id, name))?,
+    };
+    let [kind, id, name] = [kind, id, name].map(str::to_owned);
+    Some(LostRequest { position: format!("{partition}.{index}"), at: show_time(at), kind, id, name })
 }
 
 /// Kind, id and name of a command that can be replayed.

@@ -51,6 +51,9 @@ impl BackupService {
                 job.id
             )));
         }
+        if backups.links.iter().any(|link| link.hub == *name) {
+            return Err(HubError::Barred(engine::catalog::Refusal::Linked).into());
+        }
         let replaced = Self::check_target(target, &layout)?;
         let source = &point.descriptor;
         // A replacement keeps today's policies: they describe the cluster, not the data.
@@ -107,7 +110,7 @@ impl BackupService {
     }
 
     /// Adapts a definition to this cluster's nodes, and picks the founder.
-    pub(super) async fn fit(
+    pub(in crate::backup) async fn fit(
         &self,
         mut hub: CreateHub,
         layout: &Layout,

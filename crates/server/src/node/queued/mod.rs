@@ -247,7 +247,11 @@ impl QueueRequest {
         };
         let queued = self.queued.change(|store| {
             if hub.is_on_a_removed_node() {
-                return Err(Trouble::Removed);
+                return Some(Err(Trouble::Removed));
+            }
+            // Checked under the store's lock, which a switchover takes to list the queue.
+            if !hub.gate().may_queue() {
+                return None;
             }
             let was_sound = store.trouble().is_none();
             let queued = store.push(write, command);
@@ -255,8 +259,9 @@ impl QueueRequest {
             if was_sound && store.trouble().is_some() {
                 why = Unavailable::Unknown;
             }
-            queued
+            Some(queued)
         });
+        let Some(queued) = queued else { return Err(why) };
         let is_queued = queued.is_ok();
         // That something may have happened is more than that it is not queued.
         if is_queued || why != Unavailable::Unknown {

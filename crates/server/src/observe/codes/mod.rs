@@ -11,6 +11,7 @@ mod availability;
 mod backup;
 mod diagnosis;
 mod hosting;
+mod link;
 mod offline;
 mod peers;
 mod recovery;
@@ -27,6 +28,7 @@ pub use availability::*;
 pub use backup::*;
 pub use diagnosis::*;
 pub use hosting::*;
+pub use link::*;
 pub use offline::*;
 pub use peers::*;
 pub use recovery::*;
@@ -97,6 +99,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         AVAILABILITY_CODES,
         PEER_CODES,
         BACKUP_CODES,
+        LINK_CODES,
         RECOVERY_CODES,
         OFFLINE_CODES,
         DIAGNOSIS_CODES,

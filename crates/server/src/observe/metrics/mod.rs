@@ -12,6 +12,7 @@ mod exposition;
 mod hosting;
 mod hub;
 mod lease;
+mod link;
 mod reference;
 mod register;
 mod upgrade;
@@ -30,6 +31,7 @@ pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 pub use hosting::HostingMetrics;
 pub use hub::HubMetrics;
 pub use lease::{LeaseMetrics, LeaseSeen};
+pub use link::{LinkGauges, LinkMetrics};
 pub use reference::reference_page;
 pub(crate) use register::{Described, Register};
 pub use upgrade::UpgradeMetrics;
@@ -65,6 +67,8 @@ pub struct Metrics {
     pub certificates: CertificateMetrics,
     /// Backups of the partitions that this node leads.
     pub backups: BackupMetrics,
+    /// Links to other clusters.
+    pub links: LinkMetrics,
     /// This node's service instances.
     pub hosting: HostingMetrics,
 }
@@ -212,6 +216,8 @@ impl Metrics {
         register.certificates(&certificates);
         let backups = BackupMetrics::default();
         register.backups(&backups);
+        let links = LinkMetrics::default();
+        register.links(&links);
         let hosting = HostingMetrics::default();
         register.hosting(&hosting);
         let (registry, described) = register.finish();
@@ -225,6 +231,7 @@ impl Metrics {
             leases,
             upgrades,
             certificates,
+            links,
             backups,
             hosting,
         }

@@ -403,6 +403,33 @@ impl Register {
         self.add("upgrade_nodes", "version", help, upgrades.nodes.clone());
     }
 
+    pub(super) fn links(&mut self, links: &super::LinkMetrics) {
+        self.add(
+            "link_owner",
+            "hub",
+            "1 if this cluster owns the linked hub, 0 on its standby",
+            links.owner.clone(),
+        );
+        self.seconds(
+            "link_lag",
+            "hub",
+            "Age of the standby's copy, which is what a failover may lose",
+            links.lag.clone(),
+        );
+        self.add(
+            "link_degraded",
+            "hub",
+            "1 while `outlast link status` shows a problem",
+            links.degraded.clone(),
+        );
+        self.add(
+            "link_transfers",
+            "hub, kind",
+            "Switchovers and failovers to this cluster",
+            links.transfers.clone(),
+        );
+    }
+
     pub(super) fn certificates(&mut self, certificates: &CertificateMetrics) {
         self.seconds(
             "certificate_ends_timestamp",

@@ -51,6 +51,8 @@ pub struct Tuning {
     pub is_checked: bool,
     /// Whether the node may act for its partitions.
     pub serving: Serving,
+    /// Whether this cluster owns the hub; `None` for the catalog.
+    pub gate: Option<std::sync::Arc<crate::partition::link_gate::LinkGate>>,
     /// What all nodes of the cluster know.
     pub agreed: Agreed,
     /// The feed of a partition that has never had one, from before its first request.
@@ -77,6 +79,7 @@ impl Default for Tuning {
             compared_every: 1_024,
             is_checked: false,
             serving: Serving::default(),
+            gate: None,
             agreed: Agreed::default(),
             feed: None,
         }

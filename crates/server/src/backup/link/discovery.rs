@@ -1,0 +1,75 @@
+//! Finds the links that standbys have created for this cluster's hubs, with one read per backup location.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use archive::link::{LinkStore, State, pending_request};
+use bytes::Bytes;
+use engine::catalog::HubView;
+use engine::catalog::backup::{JoinLink, LinkConfig, LinkRow, LinkStep};
+use engine::id::HubId;
+
+use super::observed;
+use crate::backup::{BackupError, BackupService};
+
+const DISCOVER_EVERY: Duration = Duration::from_secs(3);
+
+/// For each hub without a link, the location's request marker when its records were last read.
+type Checked = BTreeMap<HubId, Option<Bytes>>;
+
+impl BackupService {
+    pub(super) async fn discover_links(&self) {
+        let mut checked = Checked::new();
+        loop {
+            if self.node.leads_catalog()
+                && let Err(why) = Box::pin(self.discover(&mut checked)).await
+            {
+                tracing::debug!(%why, "cannot look for new links");
+            }
+            tokio::time::sleep(DISCOVER_EVERY).await;
+        }
+    }
+
+    async fn discover(&self, checked: &mut Checked) -> Result<(), BackupError> {
+        let (backups, mut hubs) = (self.node.backups().await?, self.node.hubs().await?);
+        hubs.retain(|hub| {
+            hub.deleted.is_none()
+                && hub.backup.is_enabled()
+                && backups.links.iter().all(|it| it.hub != hub.name)
+        });
+        checked.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
+        let urls: BTreeSet<String> = hubs.iter().map(|hub| hub.backup.url.clone()).collect();
+        let mut outcome = Ok(());
+        for url in urls {
+            let Ok(bucket) = self.bucket(&url) else { continue };
+            let Ok(marker) = pending_request(&bucket, &backups.cluster).await else { continue };
+            for hub in &hubs {
+                if hub.backup.url == url && checked.get(&hub.id) != Some(&marker) {
+                    let accepted = self.accept_link(hub, &backups.cluster).await;
+                    checked.extend(accepted.is_ok().then(|| (hub.id, marker.clone())));
+                    outcome = outcome.and(accepted);
+                }
+            }
+        }
+        outcome
+    }
+
+    /// Enters the link that names this hub as its owner, or as an owner that it has superseded.
+    async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<(), BackupError> {
+        let url = hub.backup.url.clone();
+        let bucket = self.bucket(&url)?;
+        // An unmounted directory must not count as one without records.
+        bucket.open(&hub.backup.archive).await?;
+        let Some(record) = LinkStore::new(bucket, &hub.name).newest().await? else { return Ok(()) };
+        let is_owner = record.is_owned_by(cluster, hub.lineage().0) && record.state() != State::Ended;
+        let was_owner = record.transfers.iter().any(|transfer| transfer.archive == hub.backup.archive);
+        // A catalog recovery can keep the hub's configuration and lose its link.
+        if !is_owner && !was_owner && hub.backup.link.is_none() {
+            return Ok(());
+        }
+        let own = if record.state() == State::Joining { self.node.config().link.lease_ms() } else { 0 };
+        let config = LinkConfig { cluster: cluster.to_owned(), lease_ms: record.lease_ms.max(own) };
+        let join = JoinLink { url, config, observed: observed(&record), owned: hub.id.0 };
+        self.step_link(&LinkRow { hub: hub.name.clone(), ..LinkRow::default() }, LinkStep::Join(join)).await
+    }
+}
