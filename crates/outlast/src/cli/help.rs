@@ -13,7 +13,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Work with service state", &["dictionary", "queue"]),
     (
         "Operate a cluster",
-        &["cluster", "node", "service", "partition", "lease", "upgrade", "backup", "recovery"],
+        &["cluster", "node", "service", "partition", "lease", "upgrade", "backup", "link", "recovery"],
     ),
     ("Control access", &["credential", "approval", "audit"]),
     ("Diagnose problems", &["status", "health", "explain", "config", "doctor", "debug"]),
@@ -68,6 +68,9 @@ const EXAMPLES: &[&str] = &[
     "outlast backup list orders",
     "outlast backup verify orders",
     "outlast backup diff orders --at '1h ago'",
+    "outlast link create orders --from s3://backups/outlast",
+    "outlast link switchover orders",
+    "outlast link failover orders --dry-run",
     "outlast recovery status",
     "outlast service create worker --hub orders --instances -1 -- python3 /opt/shop/worker.py",
     "outlast service create web --instances 2 --label tier=front --probe http:/healthz --wait -- /opt/web",

@@ -18,7 +18,7 @@ use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
     backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub,
-    instance, lease, man, node, partition, recovery, schedule, serve, service, status, upgrade,
+    instance, lease, link, man, node, partition, recovery, schedule, serve, service, status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -165,6 +165,9 @@ pub(crate) enum Command {
     /// Back up task hubs, and verify and compare their backups
     #[command(subcommand)]
     Backup(backup::Backup),
+    /// Keep a standby in another cluster, and switch or fail over to it
+    #[command(subcommand)]
+    Link(link::Link),
     /// Diagnose quorum loss, and follow recoveries
     #[command(subcommand)]
     Recovery(recovery::Recovery),

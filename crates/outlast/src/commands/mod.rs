@@ -24,6 +24,7 @@ pub(crate) mod hub;
 pub(crate) mod instance;
 pub(crate) mod lease;
 mod limit;
+pub(crate) mod link;
 pub(crate) mod man;
 pub(crate) mod node;
 mod pages;
@@ -62,6 +63,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Queue(queue) => ask(queue.run(global)),
         Command::Events(events) => ask(events.run(global)),
         Command::Backup(backup) => ask(backup.run(global)),
+        Command::Link(link) => ask(link.run(global)),
         Command::Recovery(recovery) => ask(recovery.run(global)),
         Command::Lease(lease) => ask(lease.run(global)),
         Command::Node(node) => ask(node.run(global)),

@@ -3,7 +3,7 @@
 mod config;
 pub(crate) mod diff;
 pub(crate) mod progress;
-mod replay;
+pub(super) mod replay;
 pub(crate) mod source;
 mod status;
 

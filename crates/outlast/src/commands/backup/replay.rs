@@ -28,6 +28,16 @@ pub(crate) struct Replay {
     until: Option<String>,
     #[command(flatten)]
     location: Location,
+    /// Also resubmit commands whose original the hub already contains
+    #[arg(long)]
+    again: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Chooses among the commands of a window. `outlast link replay` has the same flags.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
     /// Only this instance or entity. Can be repeated
     #[arg(long, value_name = "ID")]
     instance: Vec<String>,
@@ -40,9 +50,6 @@ pub(crate) struct Replay {
     /// Submit the commands to another task hub
     #[arg(long, value_name = "HUB")]
     into: Option<String>,
-    /// Also resubmit commands whose original the hub already contains
-    #[arg(long)]
-    again: bool,
     /// List the commands, and submit none
     #[arg(long)]
     dry_run: bool,
@@ -62,19 +69,34 @@ const COLUMNS: &[Column<api::ReplayedCommand>] = &[
 
 impl Replay {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let request = ReplayRequest {
+        let window = ReplayRequest {
             since: self.since,
             until: self.until,
             from: self.location.from,
             archive: self.location.archive,
+            again: self.again,
+            ..ReplayRequest::default()
+        };
+        self.selection.replay(&self.name, window, global).await
+    }
+}
+
+impl Selection {
+    pub(crate) async fn replay(
+        self,
+        hub: &str,
+        window: ReplayRequest,
+        global: &Global,
+    ) -> Result<Exit, Failed> {
+        let request = ReplayRequest {
             into: self.into,
             instances: self.instance,
             kinds: self.kind,
             positions: self.position,
-            again: self.again,
             dry_run: self.dry_run || !self.consent.is_given(),
+            ..window
         };
-        let first = send(&self.name, &request, global).await?;
+        let first = send(hub, &request, global).await?;
         let pending = first.commands.iter().filter(|it| it.outcome == ReplayOutcome::Pending);
         let positions: Vec<_> = pending.map(|it| it.position.clone()).collect();
         if self.dry_run || !request.dry_run || positions.is_empty() {
@@ -86,7 +108,7 @@ impl Replay {
         self.consent.check(&format!("resubmit {} commands to task hub {:?}", positions.len(), first.hub))?;
         // Submits exactly what the operator saw, although the archive may have grown.
         let confirmed = ReplayRequest { since: first.since.clone(), positions, dry_run: false, ..request };
-        show(&send(&self.name, &confirmed, global).await?, global)
+        show(&send(hub, &confirmed, global).await?, global)
     }
 }
 
