@@ -17,6 +17,7 @@ const INSTANCE: Field = field("id", "Instance", Target);
 const ENTITY: Field = field("id", "Entity", Target);
 const SCHEDULE: Field = field("id", "Schedule", Target);
 const SERVICE: Field = field("id", "Service", Target);
+const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
 const POINT: Field = field("at", "Restore point", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
@@ -244,6 +245,56 @@ pub(super) const ACTIONS: &[Action] = &[
         call: |hub, _| Ok(api::approve_failback(hub).into()),
         result: "sites",
         done: "Failback approved",
+    },
+    Action {
+        verb: "link create",
+        label: "Create standby",
+        effect: "Makes this cluster the standby of a task hub that another cluster backs up to this location.",
+        is_destructive: false,
+        fields: &[field("name", "Task hub", Argument), field("from", "Location", Text("s3://BUCKET/PREFIX"))],
+        call: |_, form| {
+            let request = api::CreateLinkRequest { from: form.get("from").to_owned(), archive: None };
+            Ok(api::create_link(form.get("name"), &request).into())
+        },
+        result: "links",
+        done: "Link created",
+    },
+    Action {
+        verb: "link switchover",
+        label: "Switch over",
+        effect: "Pauses the task hub for a few seconds and moves it to this cluster. Nothing is lost.",
+        is_destructive: false,
+        fields: &[LINK],
+        call: |_, form| Ok(api::switch_over(form.get("id"), &api::SwitchoverRequest::default()).into()),
+        result: "links",
+        done: "Switchover started",
+    },
+    Action {
+        verb: "link failover",
+        label: "Fail over",
+        effect: "Moves the task hub to this cluster without its owner. Writes that the standby lacks are lost.",
+        is_destructive: true,
+        fields: &[
+            LINK,
+            field("plan", "Plan", Text("")),
+            field("yes", "I attest that the owner is down", Flag),
+        ],
+        call: |_, form| {
+            let (plan, attest_owner_down) = (form.get("plan").to_owned(), !form.get("yes").is_empty());
+            Ok(api::fail_over(form.get("id"), &api::FailoverRequest { plan, attest_owner_down }).into())
+        },
+        result: "links",
+        done: "Failover started",
+    },
+    Action {
+        verb: "link delete",
+        label: "Delete link",
+        effect: "Ends the link. The owner keeps the task hub, and the standby discards its copy.",
+        is_destructive: true,
+        fields: &[LINK],
+        call: |_, form| Ok(api::delete_link(form.get("id"), &api::DeleteLinkQuery::default()).into()),
+        result: "links",
+        done: "Link deleted",
     },
     Action {
         verb: "backup enable",

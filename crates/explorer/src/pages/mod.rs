@@ -12,6 +12,7 @@ pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod instance;
 pub(crate) mod instances;
+pub(crate) mod links;
 pub(crate) mod map;
 pub(crate) mod node;
 pub(crate) mod overview;

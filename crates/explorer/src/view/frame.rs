@@ -71,6 +71,13 @@ const MENU: &[MenuItem] = &[
         icon: "M1.5 2.5h13V6h-13zM3 6v8h10V6M6.5 9h3",
     },
     MenuItem {
+        group: "",
+        label: "Links",
+        pages: &["links", "link-failover", "link-receipt"],
+        key: 'l',
+        icon: "M1.5 5h4v6h-4zM10.5 5h4v6h-4zM5.5 8h5",
+    },
+    MenuItem {
         group: "Cluster",
         label: "Cluster map",
         pages: &["map", "node", "partition"],
