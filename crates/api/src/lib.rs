@@ -19,8 +19,10 @@ mod client;
 mod cluster;
 mod collections;
 mod data_loss;
+mod drills;
 mod entities;
 mod events;
+mod faults;
 mod health;
 mod hubs;
 mod instances;
@@ -48,8 +50,10 @@ pub use client::{MaybeQueued, Operation, Request, percent_encode};
 pub use cluster::*;
 pub use collections::*;
 pub use data_loss::*;
+pub use drills::*;
 pub use entities::*;
 pub use events::*;
+pub use faults::*;
 pub use health::*;
 pub use hubs::*;
 pub use instances::*;
@@ -80,8 +84,10 @@ pub fn operations() -> Vec<Operation> {
         backup::operations(),
         cluster::operations(),
         collections::operations(),
+        drills::operations(),
         entities::operations(),
         events::operations(),
+        faults::operations(),
         health::operations(),
         hubs::operations(),
         instances::operations(),

@@ -103,6 +103,8 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::CREDENTIAL => is::<catalog::CredentialRow>(value),
         catalog::DEED => is::<catalog::AuditEventRow>(value),
         catalog::SERVICE => is::<crate::catalog::services::Service>(value),
+        catalog::DRILLS => is::<crate::catalog::drills::Drills>(value),
+        catalog::DRILL_REPORT => is::<crate::catalog::drills::StoredReport>(value),
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::LINK => is::<crate::catalog::backup::LinkRow>(value),

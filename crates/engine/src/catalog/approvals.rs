@@ -83,6 +83,9 @@ fn is_grave(command: &Command) -> bool {
     if let Command::SetRecoveryPolicy(command) = command {
         return command.policy.quorum_loss_wait.is_some();
     }
+    if let Command::ChangeDrills(change) = command {
+        return matches!(&change.step, Some(super::drills::DrillStep::StartFault(fault)) if fault.loses_data);
+    }
     if let Command::BeginRestore(job) = command {
         return job.replaces != 0;
     }
@@ -100,7 +103,7 @@ impl State<'_> {
         command: &Command,
         (verb, on, detail): (&str, &str, &str),
     ) -> Loaded<bool> {
-        if !self.charter().needs_approval || !is_grave(command) {
+        if !self.charter().needs_approval || !is_grave(command) || self.is_scratch(on)? {
             return Ok(true);
         }
         let (mut waiting, mut his, mut on_it, mut found) = (0, 0, 0, None);

@@ -32,7 +32,7 @@ pub struct Audited {
     /// The command, which must not itself be `Audited`.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175, 150, 151"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175, 150, 151, 190"
     )]
     pub command: Option<Command>,
     /// Identifies retries; absent for a plan step. Needs edition 3.
@@ -221,7 +221,7 @@ impl State<'_> {
 /// A command's audit verb, target and detail, or `None` if it cannot be audited. These strings are
 /// hashed into stored rows and must never change.
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
-fn deed(command: &Command) -> Option<(String, String, String)> {
+pub(super) fn deed(command: &Command) -> Option<(String, String, String)> {
     let plain = |verb: &str, on: &str| Some((verb.to_owned(), on.to_owned(), String::new()));
     match command {
         Command::CreateHub(command) => plain("create-hub", &command.name),
@@ -296,6 +296,7 @@ fn deed(command: &Command) -> Option<(String, String, String)> {
         Command::UpdateUpgrade(it) => {
             Some(("update-upgrade".to_owned(), it.id.to_string(), it.summary.clone()))
         }
+        Command::ChangeDrills(command) => command.step.as_ref()?.audit_text(),
         Command::SetBackup(command) => Some(command.audit_text()),
         Command::ChangeLink(command) => command.audit_text(),
         Command::BeginRestore(job) => Some(job.audit_text()),

@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
     )]
     pub command: Option<Command>,
 }
@@ -147,6 +147,9 @@ pub enum Command {
     /// Replaces a hub's recovery policy.
     #[prost(message, tag = "120")]
     SetRecoveryPolicy(super::recovery::SetRecoveryPolicy),
+    /// Records a fault or a drill.
+    #[prost(message, tag = "190")]
+    ChangeDrills(Box<super::drills::ChangeDrills>),
     /// Ends lineages.
     #[prost(message, tag = "115")]
     RaiseFences(super::RaiseFences),

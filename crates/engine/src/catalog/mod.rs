@@ -10,6 +10,7 @@ pub mod backup;
 mod command;
 mod constraints;
 mod credentials;
+pub mod drills;
 mod effect;
 pub mod encoding;
 mod fences;
@@ -161,7 +162,7 @@ impl State<'_> {
     }
 
     fn carry_out(&mut self, command: &Command) -> Loaded<Reply> {
-        if !settings::is_planned(command) {
+        if !settings::is_planned(command) || self.changes_scratch(command)? {
             return self.change(command);
         }
         if self.charter().lock() == Lock::Locked && !self.is_planned {
@@ -186,6 +187,7 @@ impl State<'_> {
             Command::PlaceReplicas(command) => self.place(command),
             Command::ChangeService(command) => self.change_service(command),
             Command::AssignService(command) => self.assign_service(command),
+            Command::ChangeDrills(command) => self.change_drills(command),
             Command::SetLimits(command) => self.set_limits(command),
             Command::SetRecoveryPolicy(command) => self.set_recovery_policy(command),
             Command::RaiseFences(command) => self.raise_fences(command),

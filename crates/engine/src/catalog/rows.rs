@@ -37,6 +37,8 @@ pub(crate) const REQUEST_AGE: u8 = 0xd5;
 pub(crate) const RESTORE: u8 = 0xd6;
 pub(crate) const RECOVERY: u8 = 0xd7;
 pub(crate) const SERVICE: u8 = 0xd8;
+pub(crate) const DRILLS: u8 = 0xf0;
+pub(crate) const DRILL_REPORT: u8 = 0xf1;
 pub(crate) const UPGRADE: u8 = 0xe8;
 
 /// The catalog's own row.

@@ -72,6 +72,9 @@ pub struct ClusterSettings {
     /// Counts changes of recovery jobs. Nodes read the jobs when it moves.
     #[prost(uint64, tag = "100")]
     pub recovery_version: u64,
+    /// Counts starts and ends of faults and drills. While it is 0, no node reads their records.
+    #[prost(uint64, tag = "190")]
+    pub drills_version: u64,
     /// Counts changes of hosted services. While it is 0, no node runs hosting tasks.
     #[prost(uint64, tag = "140")]
     pub services_version: u64,
@@ -147,6 +150,7 @@ fn since_carried_out(command: &Command) -> u32 {
         Command::ChangeService(_) | Command::AssignService(_) => SERVICES_SINCE,
         Command::SetNodeCapacity(command) if command.reserve > 0 => SERVICES_SINCE,
         Command::CreateCredential(command) if command.roles().any(|role| role == super::Role::Deployer) => SERVICES_SINCE,
+        Command::ChangeDrills(_) => super::drills::DRILLS_SINCE,
         Command::SetReplication(_) => 4,
         Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
         Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,

@@ -140,6 +140,9 @@ impl Partition {
             Query::Purges { id, limit } => self.purges(id.as_deref(), *limit)?,
             Query::Upgrades => QueryResult::Upgrades(self.see(catalog::upgrade::upgrades)?),
             Query::Backups => QueryResult::Backups(Box::new(self.see(catalog::backup::backups)?)),
+            Query::Drills(report) => {
+                QueryResult::Drills(self.see(|rows| catalog::drills::drills(rows, *report))?)
+            }
             Query::Services => QueryResult::Services(self.see(catalog::services::services)?),
             Query::Recoveries => QueryResult::Recoveries(self.see(catalog::recovery::recoveries)?),
             Query::Cursors => QueryResult::Cursors(self.see(cursors)?),

@@ -28,7 +28,7 @@ pub const KEEP_DAYS_MAX: u32 = 3_650;
 /// Where a hub is backed up. Credentials are node settings and never part of it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BackupConfig {
-    /// Rises with every change, so that a partition can ignore a late one. 0: never configured.
+    /// Rises with every change, so that a partition can ignore a late one. 0: never configured, except a drill's scratch hub.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
     /// The object store; empty if backup is disabled.
@@ -137,9 +137,8 @@ impl State<'_> {
 
     /// Gives the cluster default to a hub that was never configured.
     pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
-        if let Some(default) =
-            self.meta.backup_default.clone().filter(|_| row.backup.is_none() && !row.volatile)
-        {
+        let inherits = row.backup.is_none() && !row.volatile && !super::drills::is_scratch_name(&row.name);
+        if let Some(default) = self.meta.backup_default.clone().filter(|_| inherits) {
             self.configure_backup(row, &default);
         }
     }

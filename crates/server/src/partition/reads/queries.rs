@@ -205,6 +205,8 @@ pub enum Query {
     Recoveries,
     /// The catalog's hosted services. From edition 5 on.
     Services,
+    /// The catalog's faults and drills, with the report of the drill that has this id. From edition 5 on.
+    Drills(u64),
     /// A page of a partition's parent, child, lock and call relations, at a cursor. From edition 5 on.
     Relations(bytes::Bytes),
     /// A partition's message cursors. From edition 5 on.
@@ -314,6 +316,8 @@ pub enum QueryResult {
     Maintenance(Box<MaintenanceStatus>),
     /// To [`Query::Backups`].
     Backups(Box<catalog::backup::Backups>),
+    /// To [`Query::Drills`].
+    Drills(catalog::drills::Drills),
     /// To [`Query::Services`].
     Services(Vec<catalog::services::Service>),
     /// To [`Query::Upgrades`].

@@ -23,7 +23,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190"
     )]
     kind: Option<Kind>,
     /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
@@ -113,6 +113,8 @@ enum Kind {
     Recoveries(()),
     #[prost(message, tag = "140")]
     Services(()),
+    #[prost(uint64, tag = "190")]
+    Drills(u64),
     #[prost(bytes, tag = "120")]
     Relations(Bytes),
     #[prost(message, tag = "101")]
@@ -294,6 +296,7 @@ fn wire(question: &Query) -> Kind {
         Query::Maintenance => Kind::Maintenance(()),
         Query::Purges { id, limit } => Kind::Purges(Purges { id: id.clone(), limit: *limit }),
         Query::Backups => Kind::Backups(()),
+        Query::Drills(report) => Kind::Drills(*report),
         Query::Services => Kind::Services(()),
         Query::Upgrades => Kind::Upgrades(()),
         Query::Recoveries => Kind::Recoveries(()),
@@ -363,6 +366,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Maintenance(()) => Query::Maintenance,
         Kind::Purges(Purges { id, limit }) => Query::Purges { id, limit },
         Kind::Backups(()) => Query::Backups,
+        Kind::Drills(report) => Query::Drills(report),
         Kind::Services(()) => Query::Services,
         Kind::Upgrades(()) => Query::Upgrades,
         Kind::Recoveries(()) => Query::Recoveries,

@@ -32,7 +32,7 @@ use crate::partition::messages::{QueryResult, ReplicationProgress, Unavailable};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190"
     )]
     kind: Option<Kind>,
     /// Beside `Members`: entries that each lacks. Older nodes do not say.
@@ -125,6 +125,8 @@ enum Kind {
     Recoveries(List<RecoveryJob>),
     #[prost(message, tag = "140")]
     Services(List<engine::catalog::services::Service>),
+    #[prost(message, tag = "190")]
+    Drills(engine::catalog::drills::Drills),
     #[prost(message, tag = "120")]
     Relations(engine::partition::relations::FactsPage),
     #[prost(message, tag = "101")]
@@ -216,6 +218,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
         Ok(QueryResult::Purges(records)) => Kind::Purges(List { items: records.clone() }),
         Ok(QueryResult::Backups(backups)) => Kind::Backups(backups.clone()),
+        Ok(QueryResult::Drills(drills)) => Kind::Drills(drills.clone()),
         Ok(QueryResult::Services(items)) => Kind::Services(List { items: items.clone() }),
         Ok(QueryResult::Upgrades(items)) => Kind::Upgrades(List { items: items.clone() }),
         Ok(QueryResult::Recoveries(items)) => Kind::Recoveries(List { items: items.clone() }),
@@ -279,6 +282,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Maintenance(status) => QueryResult::Maintenance(status),
         Kind::Purges(records) => QueryResult::Purges(records.items),
         Kind::Backups(backups) => QueryResult::Backups(backups),
+        Kind::Drills(drills) => QueryResult::Drills(drills),
         Kind::Services(list) => QueryResult::Services(list.items),
         Kind::Upgrades(list) => QueryResult::Upgrades(list.items),
         Kind::Recoveries(list) => QueryResult::Recoveries(list.items),

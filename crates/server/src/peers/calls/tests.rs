@@ -115,6 +115,7 @@ const CHARTER: ClusterSettings = ClusterSettings {
     backup_generation: 3,
     upgrades_version: 6,
     recovery_version: 4,
+    drills_version: 9,
     services_version: 5,
     agreed: 2,
     version: 7,
@@ -255,6 +256,7 @@ fn questions() -> Vec<Query> {
         Query::Backups,
         Query::Upgrades,
         Query::Recoveries,
+        Query::Drills(3),
         Query::Services,
         Query::Relations(vec![8, 1].into()),
         Query::Cursors,
@@ -397,6 +399,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Maintenance(Box::new(MaintenanceStatus { last_command: 7, ..Default::default() })),
         QueryResult::Upgrades(vec![Default::default()]),
         QueryResult::Recoveries(vec![RecoveryJob { id: 1, ..Default::default() }]),
+        QueryResult::Drills(Default::default()),
         QueryResult::Services(vec![Default::default()]),
         QueryResult::Relations(FactsPage { facts: vec![Default::default()], next: Some(vec![2].into()) }),
         QueryResult::Cursors(vec![Cursors { sent: 2, ..Default::default() }]),
@@ -480,6 +483,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Purges { .. } => 31,
         Query::Upgrades => 39,
         Query::Recoveries => 32,
+        Query::Drills(_) => 40,
         Query::Services => 37,
         Query::Relations(_) => 36,
         Query::Cursors => 33,
@@ -525,6 +529,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Purges(_) => 29,
         QueryResult::Upgrades(_) => 37,
         QueryResult::Recoveries(_) => 30,
+        QueryResult::Drills(_) => 38,
         QueryResult::Services(_) => 35,
         QueryResult::Relations(_) => 34,
         QueryResult::Cursors(_) => 31,
@@ -541,7 +546,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_question_is_read_as_it_was_asked() {
-    assert_no_gap(questions().iter().map(variant_of_question), 40);
+    assert_no_gap(questions().iter().map(variant_of_question), 41);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
     }
@@ -549,7 +554,7 @@ fn every_question_is_read_as_it_was_asked() {
 
 #[test]
 fn every_answer_is_read_as_it_was_given() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 38);
+    assert_no_gap(answers().iter().map(variant_of_answer), 39);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));
