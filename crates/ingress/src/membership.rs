@@ -68,6 +68,12 @@ impl Carrier for Late {
         self.0.get().inspect(|sessions| sessions.cut(node));
     }
 
+    fn sever(&self, nodes: BTreeSet<NodeId>) {
+        if let Some(sessions) = self.0.get() {
+            sessions.sever(nodes);
+        }
+    }
+
     fn refuse(&self, peers: BTreeSet<Peer>) {
         if let Some(sessions) = self.0.get() {
             sessions.refuse(peers);

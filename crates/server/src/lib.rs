@@ -10,6 +10,7 @@ pub mod config;
 pub mod dispatch;
 pub mod doctor;
 pub mod events;
+pub mod faults;
 pub mod health;
 pub mod hex;
 pub mod hosting;

@@ -15,6 +15,7 @@ mod cursor;
 mod data_loss;
 mod entities;
 mod extract;
+mod faults;
 mod feed;
 mod functions;
 mod guard;

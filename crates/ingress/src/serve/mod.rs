@@ -121,6 +121,8 @@ impl Server {
         listeners.spawn(server::otlp::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
         let agent = Agent::new(Arc::clone(&backup), Arc::clone(api.access()), service_endpoints(&addresses));
         listeners.spawn(hosting::run(Arc::clone(&agent), reached(phase.subscribe(), Phase::Stopped)));
+        let stopped = reached(phase.subscribe(), Phase::Draining);
+        listeners.spawn(server::faults::run(Arc::clone(&backup), grpc_urls(&addresses), stopped));
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
         let stopped = reached(phase.subscribe(), Phase::Stopped);
@@ -369,6 +371,11 @@ async fn serve_grpc(
     if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
         tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has stopped");
     }
+}
+
+fn grpc_urls(addresses: &Addresses) -> Vec<String> {
+    let scheme = |address: &SocketAddr| if addresses.guarded.contains(address) { "https" } else { "http" };
+    addresses.grpc.iter().map(|address| format!("{}://{address}", scheme(address))).collect()
 }
 
 fn warn_open(addresses: &str) {

@@ -7,6 +7,7 @@ mod trouble;
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -97,6 +98,7 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let mut outcome = tokio::select! {
         biased;
         () = told(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
+        () = node.crash_requested() => Err(crash()),
         said = server.broken() => Err(trouble::broken(&said)),
         () = Box::pin(agent::run(&node, binaries)) => Ok(Stopped::Restart),
     };
@@ -113,6 +115,17 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
         () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
     }
     outcome
+}
+
+/// Replaces the process without a shutdown, so that the next start recovers as after SIGKILL. The process id stays,
+/// which needs no supervisor. Returns only if that fails.
+fn crash() -> Failed {
+    // The file may have been replaced since the start.
+    let program =
+        std::env::current_exe().ok().filter(|it| it.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
+    Failed::local(format!("cannot restart for an injected fault: {error}"))
+        .not_happened("the node has stopped")
 }
 
 /// Does nothing unless the service manager has set `NOTIFY_SOCKET`.

@@ -6,6 +6,7 @@
 pub mod audit;
 pub mod convert;
 pub mod diagnosis;
+pub mod drills;
 mod error;
 pub mod handover;
 pub mod health;

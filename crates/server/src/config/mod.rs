@@ -8,6 +8,7 @@
 
 mod backup;
 mod bootstrap;
+mod faults;
 mod file;
 mod guarded;
 mod hosting;
@@ -26,6 +27,7 @@ mod value;
 
 pub use backup::Backup;
 pub use bootstrap::{Bootstrap, BootstrapPeer};
+pub use faults::Faults;
 pub use guarded::Guarded;
 pub use hosting::Hosting;
 pub use hubs::{Hubs, IdReusePolicy, Retention};

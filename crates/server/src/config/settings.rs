@@ -585,6 +585,24 @@ pub const SETTINGS: &[Setting] = &[
         "How long a node may be unresponsive before its service instances start elsewhere. The catalog leader's value applies.",
     ),
     setting(
+        "faults.enabled",
+        Kind::Flag,
+        "false",
+        "Let operators inject faults on this node with `outlast fault`, `outlast chaos` and `outlast drill`.",
+    ),
+    setting(
+        "drills.interval",
+        span(SECOND, 3_650 * 24 * HOUR),
+        "90d",
+        "Health warns when a kind of drill last passed longer ago than this.",
+    ),
+    setting(
+        "drills.timeout",
+        span(5 * SECOND, HOUR),
+        "30s",
+        "A drill whose client sends nothing for this long is aborted: its faults end and its scratch hub is removed.",
+    ),
+    setting(
         "backup.credentials_file",
         Kind::Path,
         "none",

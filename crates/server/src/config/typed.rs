@@ -61,6 +61,8 @@ pub struct Config {
     pub runner: Runner,
     /// `[storage]`
     pub storage: Storage,
+    /// `[faults]` and `[drills]`
+    pub faults: super::Faults,
     /// `[backup]`
     pub backup: super::Backup,
     /// `[link]`
@@ -313,6 +315,7 @@ impl Config {
             tracing: super::Tracing::read(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
+            faults: super::Faults::read(&read),
             backup: super::Backup::read(&read),
             link: super::Link::read(&read),
             hosting: super::Hosting::read(&read),

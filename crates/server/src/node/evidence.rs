@@ -24,6 +24,9 @@ const SERVICE: u32 = 110;
 /// The first edition whose nodes answer node calls.
 pub(super) const NODE_CALLS_SINCE: u32 = 5;
 
+/// The `damage` of a paused replica.
+pub(crate) const PAUSED: &str = "an injected fault keeps it closed; see `outlast fault list`";
+
 /// The reports of all reachable nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Collected {
@@ -205,6 +208,10 @@ impl Node {
         let (unopened, mut found) = (self.hearing.unopened(), BTreeMap::new());
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, log) in recovered.iter().filter(|(key, _)| groups.contains(&place_of(**key))) {
+            if self.hearing.paused(place_of(*key)).is_some() {
+                found.insert(*key, unusable(*key, PAUSED.to_owned()));
+                continue;
+            }
             let replication::LogId { term, index } = replication::Group::compacted(log);
             let read = evidence::of_log(
                 self.gateway().me(),

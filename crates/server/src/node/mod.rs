@@ -12,6 +12,7 @@ mod collections;
 mod completions;
 pub mod credentials;
 pub mod evidence;
+pub(crate) mod faults;
 mod feeds;
 pub mod founding;
 pub mod hub;
@@ -110,6 +111,7 @@ pub struct Node {
     /// Memory of large payloads on their way to partitions.
     uploads: uploads::UploadBudget,
     queued: Arc<Queued>,
+    pub(crate) faults: faults::InjectedFaults,
     /// What the WAL held of groups that are not opened yet.
     recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
     catalog: Member,
@@ -295,6 +297,7 @@ impl Node {
             catalog: Member::new(place.gateway.route((opening::CATALOG, PartitionId(0))), uploads.clone()),
             uploads,
             queued: Arc::new(queued),
+            faults: faults::InjectedFaults::default(),
             catalog_admission: Admission::new(ADMITTED_MAX),
             hubs: RwLock::default(),
             closed_hubs: Mutex::default(),

@@ -69,6 +69,10 @@ pub async fn plan(
             "a standalone node has no other replica; if a partition is damaged, run `outlast hub restore {name} --replace`"
         )));
     }
+    // A scratch hub needs no approval, which must not extend to removing nodes.
+    if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name) {
+        return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
+    }
     let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
     let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
     let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };

@@ -39,6 +39,8 @@ pub trait Carrier: Send + Sync + std::fmt::Debug {
     fn cut(&self, _node: NodeId) {}
     /// Has no session with these processes from now on, in place of those that were named before.
     fn refuse(&self, _peers: BTreeSet<Peer>) {}
+    /// For fault injection: has no session with these nodes, in place of those that were named before.
+    fn sever(&self, _nodes: BTreeSet<NodeId>) {}
 }
 
 /// What becomes of what is heard. Called from the session's task: implementations only post.
@@ -90,6 +92,13 @@ impl Links {
     pub fn refuse(&self, peers: BTreeSet<Peer>) {
         if let Some(carrier) = &self.carrier {
             carrier.refuse(peers);
+        }
+    }
+
+    /// See [`Carrier::sever`].
+    pub fn sever(&self, nodes: BTreeSet<NodeId>) {
+        if let Some(carrier) = &self.carrier {
+            carrier.sever(nodes);
         }
     }
 

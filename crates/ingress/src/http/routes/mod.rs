@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, data_loss, entities, feed, leases, links, queued, recoveries, schedules,
+    access, backup, cluster, data_loss, entities, faults, feed, leases, links, queued, recoveries, schedules,
     session, singletons, specification, upgrade,
 };
 
@@ -34,6 +34,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         cluster::routes::routes(),
         super::collections::routes(),
         entities::routes::routes(),
+        faults::routes(),
         feed::routes::routes(),
         leases::routes::routes(),
         links::routes(),

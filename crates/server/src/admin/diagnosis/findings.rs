@@ -22,7 +22,9 @@ const PANIC_WARNING: Duration = Duration::from_secs(3_600);
 
 /// The findings for a health evaluation.
 pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
-    let (collected, jobs) = tokio::join!(biased; node.collect_evidence(&[], WAIT), running_jobs(node));
+    let drills = super::from_catalog(Box::pin(crate::admin::drills::findings(node)));
+    let (collected, jobs, drills) =
+        tokio::join!(biased; node.collect_evidence(&[], WAIT), running_jobs(node), drills);
     let (layout, mut found) = (Arc::clone(&node.known().borrow()), Vec::new());
     for ((hub, partition), since) in node.lost_quorums() {
         let detail = format!("quorum lost since {}; run `outlast recovery status`", time(since));
@@ -49,6 +51,7 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
         let health = if code.weight == codes::Weight::Error { Health::Error } else { Health::Warning };
         found.push((Kind::Hub(HubId(job.hub)).into(), Finding::own(code.id, health, detail)));
     }
+    found.extend(drills.into_iter().flatten().map(|finding| (Subject::from(Kind::Cluster), finding)));
     found
 }
 

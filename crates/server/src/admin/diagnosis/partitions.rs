@@ -117,6 +117,7 @@ fn state_of(evidence: &Evidence, checkpoint: Option<u64>) -> &'static str {
     let is_learner = evidence.memberships.last().is_some_and(|it| it.learners.contains(&evidence.replica));
     match evidence.role() {
         _ if evidence.sealed => "sealed",
+        _ if evidence.damage == crate::node::evidence::PAUSED => "closed",
         _ if matches!(evidence.condition(), Condition::Unusable | Condition::RowsDamaged) => "corrupt",
         Role::Stopped if checkpoint.is_some() => "halted",
         Role::Stopped => "closed",

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 /// Concurrent requests per store. A directory takes a thread for each.
 const REQUESTS_MAX: usize = 32;
 
-pub(super) struct Adapter {
+pub(in crate::backup) struct Adapter {
     store: Box<dyn ObjectStore>,
     prefix: Path,
     requests: Semaphore,
@@ -30,6 +30,15 @@ impl std::fmt::Debug for Adapter {
 impl Adapter {
     pub(super) fn new(store: Box<dyn ObjectStore>, prefix: Path, request_timeout: Duration) -> Self {
         Self { store, prefix, requests: Semaphore::new(REQUESTS_MAX), deadline: request_timeout * 3 }
+    }
+
+    /// Deletes everything below the prefix.
+    pub(in crate::backup) async fn delete_all(&self) -> Result<(), Error> {
+        let mut objects = self.store.list(Some(&self.prefix));
+        while let Some(object) = self.request(objects.try_next()).await? {
+            self.request(self.store.delete(&object.location)).await?;
+        }
+        Ok(())
     }
 
     /// `Path::from` escapes `..`, so a name from a caller or an object cannot leave the prefix.

@@ -28,6 +28,11 @@ pub struct Location {
 }
 
 impl Location {
+    /// Whether the last part of its path is `name`. The name of a bucket does not count.
+    pub(crate) fn is_folder_named(&self, name: &str) -> bool {
+        self.prefix.filename() == Some(name)
+    }
+
     /// The normalised URL.
     pub fn url(&self) -> &str {
         &self.url

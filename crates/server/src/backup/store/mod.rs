@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use archive::Store;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -46,7 +45,7 @@ impl Stores {
         location: &Location,
         config: &config::Backup,
         disk: &dyn Disk,
-    ) -> Result<Arc<dyn Store>, BackupError> {
+    ) -> Result<Arc<Adapter>, BackupError> {
         let read = |path: &Path| {
             read_options(disk, path).map_err(|why| {
                 BackupError::Location(format!("cannot use backup.credentials_file {}: {why}", path.display()))

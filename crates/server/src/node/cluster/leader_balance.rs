@@ -165,7 +165,7 @@ impl Node {
     }
 
     /// Broadcasts a leader pin and its duration.
-    fn hold(&self, (hub, partition): Group, to: NodeId, span: Duration) {
+    pub(crate) fn hold(&self, (hub, partition): Group, to: NodeId, span: Duration) {
         let seconds = u32::try_from(span.as_secs()).unwrap_or(u32::MAX);
         let hold = frame::Hold { hub: hub.0, partition: partition.0, node: to.0, seconds };
         for node in self.hearing.connected() {

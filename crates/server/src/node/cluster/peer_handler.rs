@@ -69,6 +69,8 @@ pub(crate) enum Broken {
     Contested,
     /// An operator is restarting it.
     Restarting,
+    /// An injected fault keeps it closed. If `is_lost`, a recovery treats it as destroyed.
+    Paused { is_lost: bool },
 }
 
 /// The failure detector's state.
@@ -145,7 +147,7 @@ impl PeerHandler {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         let unopened = broken.values().filter_map(|why| match why {
             Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
-            Broken::Contested | Broken::Restarting => None,
+            Broken::Contested | Broken::Restarting | Broken::Paused { .. } => None,
         });
         unopened.collect()
     }
@@ -158,6 +160,12 @@ impl PeerHandler {
     /// See [`Broken::Restarting`].
     pub(crate) fn is_restarting(&self, place: (HubId, PartitionId)) -> bool {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).get(&place) == Some(&Broken::Restarting)
+    }
+
+    /// If the replica is [`Broken::Paused`], whether it counts as lost.
+    pub(crate) fn paused(&self, place: (HubId, PartitionId)) -> Option<bool> {
+        let why = self.broken.lock().unwrap_or_else(PoisonError::into_inner).get(&place).copied();
+        if let Some(Broken::Paused { is_lost }) = why { Some(is_lost) } else { None }
     }
 
     /// Whether the local replica must stay closed.

@@ -1,4 +1,5 @@
 //! Restarts one replica: closes it, reads its log back from the WAL, and opens it as a starting node would.
+//! A pause is a restart that waits before the last step.
 //!
 //! Nothing is deleted, so a crash at any point equals a restart of the node. Corrupt and forked replicas are refused,
 //! because reopening would clear the flags that keep them from serving.
@@ -13,6 +14,7 @@ use engine::id::NodeId;
 use engine::serving::Group;
 use prost::Message;
 use storage::{GroupKey, Tables};
+use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 
 use super::Broken;
@@ -46,6 +48,13 @@ struct Request {
     group: GroupId,
     #[prost(bool, tag = "2")]
     dry_run: bool,
+}
+
+/// What it takes to open a closed replica again.
+pub(crate) struct ClosedReplica {
+    key: GroupKey,
+    spec: ReplicaSpec,
+    hub: HubView,
 }
 
 impl Node {
@@ -97,6 +106,40 @@ impl Node {
 
     async fn restart(&self, Request { group, dry_run }: Request) -> Result<(), String> {
         let group = group.key();
+        let Some(closed) = self.close_for_restart(group, dry_run).await? else { return Ok(()) };
+        let _changing = self.reload_log(closed.key).await?;
+        if self.hearing.is_restarting(group) {
+            self.reopen(&closed);
+        }
+        self.seats
+            .find(closed.key)
+            .map(drop)
+            .ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
+    }
+
+    /// Closes the local replica until [`Self::resume_replica`] or a restart of the node.
+    pub(crate) async fn pause_replica(&self, group: Group, is_lost: bool) -> Result<ClosedReplica, String> {
+        let closed = Box::pin(self.close_for_restart(group, false)).await?.ok_or("it was not closed")?;
+        let _changing = self.reload_log(closed.key).await?;
+        if self.hearing.is_restarting(group) {
+            self.hearing.broke(group, Broken::Paused { is_lost });
+        }
+        Ok(closed)
+    }
+
+    /// Does nothing if a recovery has sealed the replica, or its hub was removed.
+    pub(crate) async fn resume_replica(&self, closed: &ClosedReplica) {
+        let _changing = self.changing_hubs.lock().await;
+        let _closing = self.hearing.ended.closing.lock().await;
+        let group = place_of(closed.key);
+        // A later fault may have paused its successor.
+        if self.hearing.paused(group).is_some() && self.recovered_of(|it| it == group).contains(&closed.key) {
+            self.reopen(closed);
+        }
+    }
+
+    /// `None` after a dry run.
+    async fn close_for_restart(&self, group: Group, dry_run: bool) -> Result<Option<ClosedReplica>, String> {
         let layout = if self.is_one_of_several() {
             self.last_accepted_layout()
         } else {
@@ -109,12 +152,12 @@ impl Node {
         let hub = layout.hubs.iter().find(|hub| hub.id == group.0);
         let (spec, hub) = spec.zip(hub).ok_or("its node does not know the partition yet; try again")?;
         if dry_run {
-            return Ok(());
+            return Ok(None);
         }
         if !replica.block_snapshots() {
             return Err("it is receiving a snapshot; try again afterwards".to_owned());
         }
-        tracing::info!(hub = hub.name, partition = group.1.0, "restarting a replica");
+        tracing::info!(hub = hub.name, partition = group.1.0, "closing a replica to reopen it");
         // Ends its leadership in order, which recalls its work items and wakes its waiters.
         let clock = self.clock();
         drop(address.visit(move |partition| partition.stop_serving(clock)));
@@ -124,13 +167,16 @@ impl Node {
         drop((closing, changing));
         close(tables.map_err(|_| "it was closed meanwhile; restart the whole node")?).await;
         // The layout may predate a membership change.
-        self.reopen(replica.key, &ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec }, hub)
-            .await
+        let spec = ReplicaSpec { may_have_company: self.is_one_of_several(), ..spec };
+        Ok(Some(ClosedReplica { key: replica.key, spec, hub: hub.clone() }))
     }
 
     fn restartable(&self, (hub, partition): Group) -> Result<(Arc<ReplicaHandle>, Address), &'static str> {
         if self.hearing.is_restarting((hub, partition)) {
             return Err("it is already restarting");
+        }
+        if self.hearing.paused((hub, partition)).is_some() {
+            return Err("an injected fault has paused it; see `outlast fault list`");
         }
         let open = self.seats.get(hub, partition).filter(|_| !self.hearing.is_broken(hub, partition));
         let (replica, address) = open.ok_or("the node has no open replica of the partition")?;
@@ -148,9 +194,10 @@ impl Node {
         }
     }
 
-    async fn reopen(&self, key: GroupKey, spec: &ReplicaSpec, hub: &HubView) -> Result<(), String> {
-        let (group, read) = (place_of(key), self.log_of(hub.id).read(key).await);
-        let _changing = self.changing_hubs.lock().await;
+    /// Makes the replica's log available for opening, and returns the lock on changes of hubs.
+    async fn reload_log(&self, key: GroupKey) -> Result<MutexGuard<'_, ()>, String> {
+        let (group, read) = (place_of(key), self.log_of(place_of(key).0).read(key).await);
+        let changing = self.changing_hubs.lock().await;
         // Opening without the log would forget votes and acknowledged entries.
         let log =
             read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
@@ -160,16 +207,14 @@ impl Node {
             format!("it stays closed because its log cannot be read ({why}); restart the whole node")
         })?;
         self.recovered.lock().unwrap_or_else(PoisonError::into_inner).insert(key, log);
-        if self.hearing.is_restarting(group) {
-            self.hearing.mended(group);
-            self.open_replica(group, spec, Some(hub));
-        }
+        Ok(changing)
+    }
+
+    fn reopen(&self, ClosedReplica { key, spec, hub }: &ClosedReplica) {
+        self.hearing.mended(place_of(*key));
+        self.open_replica(place_of(*key), spec, Some(hub));
         // The replica needs to learn its members and its hub's owner again.
         self.hearing.catalog_moved();
-        self.seats
-            .find(key)
-            .map(drop)
-            .ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
     }
 }
 

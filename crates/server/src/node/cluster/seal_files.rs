@@ -58,7 +58,7 @@ impl SealFiles {
     }
 
     /// Seals a replica whose table file is closed. `log` is `None` if it is corrupt, and `known` is the damage that
-    /// the replica showed while it ran.
+    /// the replica showed while it ran. One that is known as unusable keeps its files and reports none of their contents.
     pub fn seal(
         &self,
         (node, key): (NodeId, GroupKey),
@@ -91,6 +91,10 @@ impl SealFiles {
             (false, true) => Condition::RowsDamaged,
             (false, false) => Condition::Unusable,
         });
+        if known == Condition::Unusable {
+            let Evidence { node, replica, lineage, sealed, .. } = evidence;
+            evidence = Evidence { node, replica, lineage, sealed, ..Evidence::default() };
+        }
         let entries = entries.into_iter().map(|it| LogEntry { term: it.id.term, data: it.data }).collect();
         self.write("log", &SealedLog { first: log.map_or(0, |log| log.first), entries })?;
         self.write("seal", &evidence).map(|()| evidence)

@@ -138,6 +138,10 @@ impl Node {
                 (false, false) => Condition::Intact,
             };
             ended.lock().insert(group, Ended { key, tables: replica.tables().or(tables), condition });
+        } else if let Some(is_lost) = self.hearing.paused(group) {
+            let condition = if is_lost { Condition::Unusable } else { Condition::Intact };
+            ended.lock().insert(group, Ended { key, tables: None, condition });
+            self.hearing.mended(group);
         } else if self.hearing.unopened().iter().any(|(unopened, _)| *unopened == key) {
             self.hearing.mended(group);
             halted.dec();

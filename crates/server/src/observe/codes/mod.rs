@@ -10,6 +10,7 @@
 mod availability;
 mod backup;
 mod diagnosis;
+mod faults;
 mod hosting;
 mod link;
 mod offline;
@@ -27,6 +28,7 @@ mod work;
 pub use availability::*;
 pub use backup::*;
 pub use diagnosis::*;
+pub use faults::*;
 pub use hosting::*;
 pub use link::*;
 pub use offline::*;
@@ -106,6 +108,7 @@ pub fn all() -> impl Iterator<Item = &'static Code> {
         HOSTING_CODES,
         UPGRADE_CODES,
         STATEFUL_CODES,
+        FAULT_CODES,
         TOPIC_CODES,
         STORAGE_CODES,
     ]

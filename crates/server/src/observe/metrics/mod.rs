@@ -9,6 +9,7 @@
 mod backup;
 mod certificates;
 mod exposition;
+mod faults;
 mod hosting;
 mod hub;
 mod lease;
@@ -28,6 +29,7 @@ use prometheus_client::registry::Registry;
 pub use backup::{BackupMetrics, BackupReporter};
 pub use certificates::{Certificate, CertificateMetrics};
 pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
+pub use faults::FaultMetrics;
 pub use hosting::HostingMetrics;
 pub use hub::HubMetrics;
 pub use lease::{LeaseMetrics, LeaseSeen};
@@ -63,6 +65,8 @@ pub struct Metrics {
     pub leases: LeaseMetrics,
     /// The current rolling upgrade.
     pub upgrades: UpgradeMetrics,
+    /// Injected faults and the results of drills.
+    pub faults: FaultMetrics,
     /// Certificate expiry times.
     pub certificates: CertificateMetrics,
     /// Backups of the partitions that this node leads.
@@ -214,6 +218,8 @@ impl Metrics {
         register.upgrades(&upgrades);
         let certificates = CertificateMetrics::default();
         register.certificates(&certificates);
+        let faults = FaultMetrics::default();
+        register.faults(&faults);
         let backups = BackupMetrics::default();
         register.backups(&backups);
         let links = LinkMetrics::default();
@@ -232,6 +238,7 @@ impl Metrics {
             upgrades,
             certificates,
             links,
+            faults,
             backups,
             hosting,
         }

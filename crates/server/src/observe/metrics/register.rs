@@ -430,6 +430,35 @@ impl Register {
         );
     }
 
+    pub(super) fn faults(&mut self, faults: &super::FaultMetrics) {
+        self.add("faults_injected", "kind", "Faults injected on this node", faults.injected.clone());
+        self.add("faults_active", "kind", "Faults in effect on this node", faults.active.clone());
+        self.add(
+            "drill_failed",
+            "kind",
+            "1 if the last drill of this kind failed",
+            faults.drill_failed.clone(),
+        );
+        self.seconds(
+            "drill_due_timestamp",
+            "kind",
+            "Unix time of the last passed drill plus `drills.interval`",
+            faults.drill_due.clone(),
+        );
+        self.seconds(
+            "drill_rto",
+            "kind",
+            "RTO of the last passed drill, rounded up",
+            faults.drill_rto.clone(),
+        );
+        self.seconds(
+            "drill_rpo",
+            "kind",
+            "RPO of the last passed drill, rounded up",
+            faults.drill_rpo.clone(),
+        );
+    }
+
     pub(super) fn certificates(&mut self, certificates: &CertificateMetrics) {
         self.seconds(
             "certificate_ends_timestamp",

@@ -206,6 +206,9 @@ impl Own {
             return Err(removed(node));
         }
         let peer = Peer { node, incarnation: hello.incarnation };
+        if table.is_severed(node) {
+            return no(&codes::FAULT_ACTIVE, format!("an injected fault has cut the link to node {node}"));
+        }
         if table.is_refused(&peer) {
             return no(&codes::PEER_TWICE, format!("other nodes have seen another process of node {node}"));
         }

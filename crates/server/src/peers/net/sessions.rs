@@ -203,6 +203,10 @@ impl Carrier for Sessions {
         self.shared.table.cut(node);
     }
 
+    fn sever(&self, nodes: BTreeSet<NodeId>) {
+        self.shared.table.sever(nodes);
+    }
+
     fn refuse(&self, peers: BTreeSet<Peer>) {
         self.shared.table.refuse(peers);
     }

@@ -26,6 +26,8 @@ pub(super) struct Table {
     expelled: RwLock<BTreeSet<NodeId>>,
     /// Processes beside which another of the same node runs, and counts.
     twins: RwLock<BTreeSet<Peer>>,
+    /// Nodes that an injected fault keeps out.
+    severed: RwLock<BTreeSet<NodeId>>,
     /// Counts the sessions that have ended.
     ended: watch::Sender<u64>,
 }
@@ -75,6 +77,7 @@ impl Table {
         Arc::new(Self {
             entries: RwLock::default(),
             expelled: RwLock::default(),
+            severed: RwLock::default(),
             twins: RwLock::default(),
             ended: watch::Sender::new(0),
         })
@@ -92,6 +95,10 @@ impl Table {
             });
         }
         let lanes = Arc::new(Lanes::new());
+        // The fault may have started during the handshake.
+        if self.is_severed(peer.node) {
+            lanes.advance(Phase::Cut);
+        }
         let entry = Entry { incarnation: peer.incarnation, is_detour, lanes: Arc::clone(&lanes) };
         entries.insert(peer.node, entry);
         Ok(Place { peer: peer.clone(), lanes, table: Arc::clone(self) })
@@ -157,6 +164,16 @@ impl Table {
     /// Whether a process is kept out.
     pub(super) fn is_refused(&self, peer: &Peer) -> bool {
         self.twins.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
+    }
+
+    /// Keeps these nodes out, and no others.
+    pub(super) fn sever(&self, nodes: BTreeSet<NodeId>) {
+        self.severed.write().unwrap_or_else(PoisonError::into_inner).clone_from(&nodes);
+        nodes.into_iter().for_each(|node| self.cut(node));
+    }
+
+    pub(super) fn is_severed(&self, node: NodeId) -> bool {
+        self.severed.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
     /// Ends a session at once.
