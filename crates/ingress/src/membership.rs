@@ -25,6 +25,7 @@ use server::peers::identity::renewal::Renewing;
 use server::peers::net::{Connector, Sessions, Settings, Start};
 use server::transport::frame::Frame;
 use server::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
+use server::unattended::is_replaced;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -270,20 +271,18 @@ async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (File
     let mut known = node.known();
     drop(node);
     while known.changed().await.is_ok() {
-        let (nodes, last): (BTreeMap<NodeId, String>, _) = {
-            let layout = known.borrow_and_update();
-            if layout.is_kept {
-                // It may lack nodes that have joined since.
-                continue;
-            }
-            (
-                layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect(),
-                layout.charter.last_node,
-            )
-        };
-        let gone = gone(&kept, &nodes, last);
+        let layout = Arc::clone(&known.borrow_and_update());
+        if layout.is_kept {
+            // It may lack nodes that have joined since.
+            continue;
+        }
+        let nodes: BTreeMap<_, _> = layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect();
+        let gone = gone(&kept, &nodes, layout.charter.last_node);
         gone.difference(&kept.gone).for_each(|node| sessions.expel(*node));
-        sessions.know(nodes.clone());
+        // Dialling a replaced node would only reach its successor.
+        let mut dialled = nodes.clone();
+        dialled.retain(|id, _| !layout.node(*id).is_some_and(|node| is_replaced(&layout, node)));
+        sessions.know(dialled);
         if (&kept.nodes, &kept.gone) != (&nodes, &gone) {
             (kept.nodes, kept.gone) = (nodes, gone);
             let (files, kept) = (files.clone(), kept.clone());

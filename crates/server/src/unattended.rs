@@ -71,13 +71,15 @@ async fn set_default_backup(backup: &BackupService, url: &str) -> Result<(), Bac
     Ok(())
 }
 
-/// The oldest entry that a rejoin has set aside, and whose address another node now has.
+/// Whether a rejoin has set this entry aside, and its successor has the same address.
+pub fn is_replaced(layout: &Layout, old: &NodeView) -> bool {
+    old.state == NodeState::Draining
+        && old.name.ends_with(&format!("-replaced-{}", old.id))
+        && layout.nodes.iter().any(|new| new.id > old.id && new.address == old.address)
+}
+
 fn replaced(layout: &Layout) -> Option<&NodeView> {
-    layout.nodes.iter().find(|old| {
-        old.state == NodeState::Draining
-            && old.name.ends_with(&format!("-replaced-{}", old.id))
-            && layout.nodes.iter().any(|new| new.id > old.id && new.address == old.address)
-    })
+    layout.nodes.iter().find(|old| is_replaced(layout, old))
 }
 
 async fn remove_replaced(node: &Node) {
