@@ -1,0 +1,42 @@
+{{- $name := include "outlast.name" . }}
+{{- $peers := list }}
+{{- range until (int .Values.replicas) }}
+  {{- $peers = append $peers (printf "%s-%d.%s-peers.%s.svc.%s:4003" $name . $name $.Release.Namespace $.Values.clusterDomain) }}
+{{- end }}
+{{- $settings := dict
+  "node.data_dir" "/var/lib/outlast/data"
+  "grpc.listen" (list "0.0.0.0:4001")
+  "peers.listen" (list "0.0.0.0:4003")
+  "bootstrap.peers" $peers
+  "bootstrap.secret_file" "/etc/outlast/bootstrap/secret"
+  "bootstrap.create" .Values.bootstrap.create
+}}
+{{- if .Values.tls.enabled }}
+  {{- $_ := set $settings "http.listen" (list "127.0.0.1:4002" "0.0.0.0:4443") }}
+  {{- $_ := set $settings "tls.certificate" "/etc/outlast/tls/tls.crt" }}
+  {{- $_ := set $settings "tls.key" "/etc/outlast/tls/tls.key" }}
+{{- else }}
+  {{- $_ := set $settings "http.listen" (list "0.0.0.0:4002") }}
+  {{- $_ := set $settings "security.insecure" true }}
+{{- end }}
+{{- if .Values.backup.url }}
+  {{- $_ := set $settings "bootstrap.backup" .Values.backup.url }}
+  {{- $_ := set $settings "bootstrap.backup_keep_days" .Values.backup.keepDays }}
+{{- end }}
+{{- if .Values.tracing.endpoint }}
+  {{- $_ := set $settings "tracing.endpoint" .Values.tracing.endpoint }}
+  {{- $_ := set $settings "tracing.protocol" .Values.tracing.protocol }}
+{{- end }}
+{{- range $key, $value := .Values.settings }}
+  {{- $_ := set $settings $key $value }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  {{- include "outlast.metadata" . | nindent 2 }}
+data:
+  outlast.toml: |
+    {{- range $key, $value := $settings }}
+    {{ $key }} = {{ toRawJson $value }}
+    {{- end }}

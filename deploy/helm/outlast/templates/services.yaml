@@ -1,0 +1,31 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "outlast.name" . }}
+  {{- include "outlast.metadata" . | nindent 2 }}
+spec:
+  selector:
+    {{- include "outlast.selector" . | nindent 4 }}
+  ports:
+    - name: {{ ternary "tls-grpc" "grpc" .Values.tls.enabled }}
+      port: 4001
+      targetPort: grpc
+    - name: {{ ternary "https" "http" .Values.tls.enabled }}
+      port: {{ include "outlast.httpPort" . }}
+      targetPort: http
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "outlast.name" . }}-peers
+  {{- include "outlast.metadata" . | nindent 2 }}
+spec:
+  clusterIP: None
+  # Pods become ready only after they have found each other.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "outlast.selector" . | nindent 4 }}
+  ports:
+    - name: peers
+      port: 4003
+      targetPort: peers
