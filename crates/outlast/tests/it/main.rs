@@ -18,6 +18,7 @@ mod cluster;
 mod control;
 mod crash;
 mod demo;
+mod deploy;
 mod dialects;
 mod entities;
 mod explorer;

@@ -28,7 +28,7 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-fn promtool() -> Result<PathBuf> {
+pub(super) fn promtool() -> Result<PathBuf> {
     if program("promtool").args(&["--version"]).output().is_ok() {
         return Ok("promtool".into());
     }

@@ -5,6 +5,7 @@
 
 mod alerts;
 mod debian;
+mod deploy;
 mod go;
 mod java;
 mod javascript;

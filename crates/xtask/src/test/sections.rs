@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, javascript, namespaces, python, sdks};
+use super::{alerts, deploy, javascript, namespaces, python, sdks};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -61,6 +61,7 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "Prometheus reads the alert rules, and they fire",
         run: Run::InTurn(alerts::run),
     },
+    Section { name: "deploy", about: "the Helm chart and the dashboards' queries", run: Run::InTurn(deploy::run) },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",
@@ -132,6 +133,7 @@ fn quick_unit(tally: &mut Tally) -> Result<()> {
 fn tools(tally: &mut Tally) -> Result<()> {
     let sdks = sdks::install()?;
     tally.check("object stores", sdks::install_stores(&sdks).map(drop));
+    tally.check("Helm", deploy::helm().map(drop));
     tally.check("Chromium", sdks::chromium().map(drop));
     Ok(())
 }
@@ -165,6 +167,7 @@ fn black_box(tally: &mut Tally) -> Result<()> {
     let run = sdks::black_box(&sdks, &server, (&[], &tests))
         .env("OUTLAST_STORES", sdks::install_stores(&sdks)?)
         .env("OUTLAST_BROWSER", sdks::install_browser_tools(&sdks.node)?)
+        .env("OUTLAST_HELM", deploy::helm()?)
         .env("OUTLAST_CHROMIUM", sdks::chromium()?);
     tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
 }

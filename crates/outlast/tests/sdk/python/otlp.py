@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-import grpc
+import grpc  # type: ignore[import-untyped]
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as messages
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2_grpc as service
 
@@ -30,7 +30,7 @@ class Receiver:
     def __init__(self, *, echo: bool = False) -> None:
         self.spans: list[Span] = []
         self.requests = 0
-        self.running = threading.Event()  # while cleared, requests hang and then fail as unavailable
+        self.running = threading.Event()  # while cleared, gRPC requests hang and then fail as unavailable
         self.running.set()
         self._echo = echo
         receiver = self
@@ -39,8 +39,8 @@ class Receiver:
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["content-length"]))
                 assert (self.path, self.headers["content-type"]) == ("/v1/traces", "application/x-protobuf")
-                accepted = receiver.accept(messages.ExportTraceServiceRequest.FromString(body), dict(self.headers))
-                self.send_response(200 if accepted else 503)
+                receiver.accept(messages.ExportTraceServiceRequest.FromString(body), dict(self.headers))
+                self.send_response(200)
                 self.end_headers()
 
             def log_message(self, format: str, *args: Any) -> None:
@@ -50,21 +50,20 @@ class Receiver:
         threading.Thread(target=http.serve_forever, daemon=True).start()
         self.url = f"http://127.0.0.1:{http.server_port}"
         self._grpc = grpc.server(ThreadPoolExecutor(4))
-        service.add_TraceServiceServicer_to_server(self, self._grpc)
+        service.add_TraceServiceServicer_to_server(self, self._grpc)  # type: ignore[no-untyped-call]
         self.grpc_url = f"http://127.0.0.1:{self._grpc.add_insecure_port('127.0.0.1:0')}"
         self._grpc.start()
 
     def Export(self, request: Any, context: Any) -> Any:
-        if not self.accept(request, dict(context.invocation_metadata())):
-            context.abort(grpc.StatusCode.UNAVAILABLE, "paused")
-        return messages.ExportTraceServiceResponse()
-
-    def accept(self, request: Any, headers: dict[str, str]) -> bool:
         is_running = self.running.is_set()
         self.requests += 1
         if not is_running:
             self.running.wait()
-            return False
+            context.abort(grpc.StatusCode.UNAVAILABLE, "paused")
+        self.accept(request, dict(context.invocation_metadata()))
+        return messages.ExportTraceServiceResponse()
+
+    def accept(self, request: Any, headers: dict[str, str]) -> None:
         for group in request.resource_spans:
             for span in (span for scope in group.scope_spans for span in scope.spans):
                 pairs = [*group.resource.attributes, *span.attributes]
@@ -73,7 +72,6 @@ class Receiver:
                 self.spans.append(Span(span.name, trace, own, parent, span.status.message, attributes, headers))
                 if self._echo:
                     sys.stdout.write(f"span {attributes['service.name']} {trace} {span.name}\n")
-        return True
 
 
 if __name__ == "__main__":

@@ -75,7 +75,7 @@ def main() -> None:
     export_to(args.otlp)
     worker, client = connect(args.grpc, args.hub, args.token_file and args.token_file.read_text().strip(), args.ca)
     with worker:
-        worker.start()
+        worker.start()  # type: ignore[no-untyped-call]
         instance, trace_id = start(client)
         finish(client, instance)
     print("trace", trace_id)

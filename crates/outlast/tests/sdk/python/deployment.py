@@ -1,0 +1,239 @@
+"""The life of a cluster installed from the Helm chart. Usage: deployment.py OUTLAST HELM DIRECTORY ADDRESS..."""
+
+import itertools
+import json
+import os
+import signal
+import subprocess
+import sys
+import tarfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import dashboards
+import grpc  # type: ignore[import-untyped]
+import traced
+import yaml  # type: ignore[import-untyped]
+from otlp import Receiver, Span
+from pods import DEADLINE, Pod, T, until
+
+DEPLOY = Path(__file__).resolve().parents[5] / "deploy"
+API_KEY = "collector-key-1234"
+
+
+def across_elections(call: Callable[[], T]) -> T:
+    """Repeats a client call that has met a change of leader."""
+
+    def attempt() -> list[T]:
+        try:
+            return [call()]
+        except grpc.RpcError as error:
+            print(error)
+            return []
+
+    return until("a client call", attempt)[0]
+
+
+class Deployment:
+    def __init__(self, binary: str, helm: str, scratch: str, *ports: str) -> None:
+        self.binary, self.scratch, self.collector = Path(binary).absolute(), Path(scratch), Receiver()
+        traced.export_to(self.collector.url)
+        self.backup = f"file://{self.scratch}/backup"
+        values = {
+            "backup": {"url": self.backup},
+            "tracing": {"endpoint": self.collector.url},
+            "extraEnv": [{"name": "OTEL_EXPORTER_OTLP_HEADERS", "value": f"x-api-key={API_KEY}"}],
+            "settings": {"storage.segment_bytes": "4MiB", "backup.interval": "1s"},
+        }
+        render = [helm, "template", "outlast", str(DEPLOY / "helm/outlast"), "--namespace=shop", "--values=-"]
+        text = subprocess.check_output(render, input=json.dumps(values), text=True)
+        manifests = [it for it in yaml.safe_load_all(text) if it]
+        self.pods = [Pod(manifests, n, self.binary, self.scratch, list(ports)) for n in range(3)]
+        self.secret = (self.pods[0].mounts["bootstrap"] / "secret").read_text()
+        self.cluster = self.token = self.instance = ""
+
+    def compose_settings_are_valid(self) -> None:
+        services = yaml.safe_load((DEPLOY / "docker/compose.yaml").read_text())["services"]
+        for service in services.values():
+            shown = subprocess.check_output([self.binary, "config", "show", "-o", "json"], env=service["environment"])
+            assert ",".join(f"{name}:4003" for name in services) in shown.decode()
+
+    def no_cluster_forms_until_every_peer_has_the_secret(self) -> None:
+        first, second, third = self.pods
+        for pod in (third, first):
+            pod.start()
+            pod.wait_for_log("OL-5060")
+        assert first.passes("livenessProbe") and not first.passes("readinessProbe")
+        self.start_with_wrong_secret(second)
+        first.wait_for_log("OL-5061")
+        assert not any(pod.identity() for pod in self.pods)
+        (second.mounts["bootstrap"] / "secret").write_text(self.secret + "\n")
+        self.cluster = until("a cluster", first.identity)["cluster"]
+        self.wait_until_whole([1, 2, 3])
+
+    def a_new_hub_is_backed_up(self) -> None:
+        pod, names = self.pods[0], (f"shop-{n}" for n in itertools.count())
+        create = "hub create orders --partitions 1 --survive zone".split()
+        until("a hub", lambda: pod.exec(*create).returncode == 0 or pod.get("hubs")["hubs"])
+        roles = "--role worker --role client --for-hub orders".split()
+        self.token = until("a token", lambda: pod.exec("credential", "create", next(names), *roles).stdout.strip())
+        until("a backup", lambda: [it.get("url") for it in pod.get("backup")["hubs"]] == [self.backup])
+        self.wait_until_whole([1, 2, 3])
+
+    def one_trace_spans_the_loss_of_the_founder(self) -> None:
+        founder, gateway, _ = self.pods
+        worker, client = traced.connect(gateway.addresses[4001], "orders", self.token, gateway.ca)
+
+        def charged_on_founder() -> str | None:
+            if founder.exec("partition", "move-leader", "orders", "0", "--to", founder.name).returncode:
+                return None
+            self.instance, trace_id = across_elections(lambda: traced.start(client))
+            dispatch = self.span(trace_id, "outlast.dispatch", "charge")
+            until("a charge", lambda: gateway.get(f"hubs/orders/instances/{self.instance}").get("custom_status"))
+            # An election may have moved the leadership again.
+            return trace_id if dispatch.attributes["service.instance.id"] == founder.name else None
+
+        with worker:
+            worker.start()  # type: ignore[no-untyped-call]
+            trace_id = until("an order on the founder", charged_on_founder)
+            founder.lose_volume()
+            across_elections(lambda: traced.finish(client, self.instance))
+            root = self.span(trace_id, "orchestration:order").id
+        before, after = (self.span(trace_id, "outlast.dispatch", name) for name in ("charge", "ship"))
+        assert after.attributes["service.instance.id"] != founder.name
+        assert after.attributes["outlast.raft_term"] > before.attributes["outlast.raft_term"]
+        assert (before.attributes["cloud.availability_zone"], before.headers["x-api-key"]) == ("zone-0", API_KEY)
+        assert self.span(trace_id, "outlast.start").parent == self.span(trace_id, "create_orchestration:order").id
+        spans = self.collector.spans
+        assert any(it.name == "activity:ship" and it.parent == after.parent for it in spans)
+        until("a commit", lambda: any((it.name, it.parent, it.error) == ("outlast.commit", root, "") for it in spans))
+        assert traced.PAYLOAD not in repr(spans)
+
+    def dashboards_query_real_metrics(self) -> None:
+        def is_matched() -> bool:
+            scrape = "".join(pod.fetch(f"http://{pod.addresses[4002]}/metrics") or "" for pod in self.pods[1:])
+            unmatched[:] = dashboards.unmatched(DEPLOY / "grafana", scrape)
+            return not unmatched and bool(dashboards.unmatched(DEPLOY / "grafana", scrape.replace("kind=", "k=")))
+
+        unmatched: list[str] = []
+        try:
+            until("series for all queries", is_matched)
+        finally:
+            assert not unmatched, unmatched
+
+    def the_wiped_founder_waits_for_its_peers_and_rejoins(self) -> None:
+        founder, *others = self.pods
+        for pod in self.pods:
+            pod.stop()
+            pod.env |= {"OUTLAST_TRACING__PROTOCOL": "grpc", "OUTLAST_TRACING__ENDPOINT": self.collector.grpc_url}
+        founder.start()
+        founder.wait_for_log("OL-5060")
+        assert not founder.identity()
+        for pod in others:
+            pod.start()
+        self.wait_until_whole([2, 3, 4])
+
+    def a_wiped_member_needs_the_secret(self) -> None:
+        first, second, third = self.pods
+        second.lose_volume()
+        self.start_with_wrong_secret(second)
+        first.wait_for_log("OL-5061")
+        assert not second.identity()
+        (second.mounts["bootstrap"] / "secret").write_text(self.secret)
+        self.wait_until_whole([third.identity()["node"], 4, 5])
+        assert second.get(f"hubs/orders/instances/{self.instance}")["output"] == traced.PAYLOAD
+
+    def requests_do_not_wait_for_a_hung_collector(self) -> None:
+        pod, collector = self.pods[0], self.collector
+        _, client = traced.connect(pod.addresses[4001], "orders", self.token, pod.ca)
+        collector.running.clear()
+        requests = collector.requests
+        first = across_elections(lambda: traced.start(client))[1]
+        until("a hanging export", lambda: collector.requests > requests)
+        second = across_elections(lambda: traced.start(client))[1]
+        collector.running.set()
+        pod.wait_for_log("OL-1050")
+        for trace_id in (first, second):
+            assert self.span(trace_id, "outlast.start").headers["x-api-key"] == API_KEY
+
+    def the_debug_bundle_has_no_secrets_or_payloads(self) -> None:
+        pod, path = self.pods[0], self.scratch / "bundle.tar.gz"
+
+        def is_complete() -> bool:
+            path.unlink(missing_ok=True)
+            return not json.loads(pod.exec("debug", "bundle", "--out", str(path), "-o", "json").stdout)["missing"]
+
+        until("a complete bundle", is_complete)
+        assert "already exists" in pod.exec("debug", "bundle", "--out", str(path)).stderr
+        with tarfile.open(path) as archive:
+            files = {it.name: file.read().decode() for it in archive if (file := archive.extractfile(it))}
+        assert "outlast-2" in files["outlast-debug/hubs/orders/partitions.json"]
+        assert "outlast_commits_total" in files["outlast-debug/metrics.txt"]
+        assert "backup.interval = 1s" in files["outlast-debug/settings.txt"]
+        for secret in (self.secret, self.token, API_KEY, traced.PAYLOAD, "PRIVATE KEY"):
+            assert secret not in str(files) + pod.log.read_text(), secret
+
+    def start_with_wrong_secret(self, pod: Pod) -> None:
+        (pod.mounts["bootstrap"] / "secret").write_text("wrong" * 8)
+        pod.start()
+        pod.wait_for_log("OL-5061")
+
+    def wait_until_whole(self, ids: list[int]) -> None:
+        """Waits until the cluster consists of these nodes, and can lose any one of them."""
+        first = self.pods[0]
+        until("readiness", lambda: all(pod.passes("readinessProbe") for pod in self.pods))
+        assert {pod.identity()["cluster"] for pod in self.pods} == {self.cluster}
+        until(f"nodes {ids}", lambda: sorted(it["id"] for it in first.get("nodes")["nodes"]) == ids)
+        domains = {it["name"]: it["fault_domain"] for it in first.get("nodes")["nodes"]}
+        assert domains == {f"outlast-{n}": f"/eu/zone-{n}" for n in range(3)}, domains
+
+        def is_tolerant() -> bool:
+            plan = first.get("cluster/plan")
+            return not plan["moves"] and all(it["losses"] > 1 and not it.get("uncertain") for it in plan["hubs"])
+
+        until("fault tolerance", is_tolerant)
+
+    def span(self, trace_id: str, name: str, task: str | None = None) -> Span:
+        def is_wanted(it: Span) -> bool:
+            return (it.trace, it.name) == (trace_id, name) and task in (
+                None,
+                it.attributes.get("durabletask.task.name"),
+            )
+
+        return until(f"the span {name}", lambda: next(filter(is_wanted, self.collector.spans), None))
+
+
+def main() -> None:
+    os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+    # Stop the pods before the caller gives up and kills this process.
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    signal.alarm(4 * DEADLINE)
+    it = Deployment(*sys.argv[1:])
+    try:
+        for step in (
+            it.compose_settings_are_valid,
+            it.no_cluster_forms_until_every_peer_has_the_secret,
+            it.a_new_hub_is_backed_up,
+            it.one_trace_spans_the_loss_of_the_founder,
+            it.dashboards_query_real_metrics,
+            it.the_wiped_founder_waits_for_its_peers_and_rejoins,
+            it.a_wiped_member_needs_the_secret,
+            it.requests_do_not_wait_for_a_hung_collector,
+            it.the_debug_bundle_has_no_secrets_or_payloads,
+        ):
+            print(time.strftime("%T"), step.__name__)
+            step()
+        print("all steps passed")
+    except BaseException:
+        for pod in it.pods:
+            print(pod.name, *pod.log.read_text().splitlines()[-20:], sep="\n")
+        raise
+    finally:
+        it.collector.running.set()
+        for pod in it.pods:
+            pod.stop(kill=True)
+
+
+if __name__ == "__main__":
+    main()
