@@ -40,11 +40,21 @@ pub(super) fn helm() -> Result<PathBuf> {
             return Ok(helm);
         }
     }
-    let client = ["micromamba", "mamba", "conda"].into_iter().find(|it| program(it).args(&["--version"]).output().is_ok());
+    let client = ["micromamba", "mamba", "conda"]
+        .into_iter()
+        .find(|it| program(it).args(&["--version"]).output().is_ok());
     let client = client.context("find Helm: put `helm` on the PATH, or `micromamba` to have it installed")?;
     println!("installing {HELM_PACKAGE} in {}", prefix.display());
     program(client)
-        .args(&["create", "--yes", "--override-channels", "--channel", "conda-forge", HELM_PACKAGE, "--prefix"])
+        .args(&[
+            "create",
+            "--yes",
+            "--override-channels",
+            "--channel",
+            "conda-forge",
+            HELM_PACKAGE,
+            "--prefix",
+        ])
         .args(&[&prefix])
         .output()
         .context("install Helm from conda-forge")?;

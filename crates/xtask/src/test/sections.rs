@@ -61,7 +61,11 @@ pub(super) const SECTIONS: &[Section] = &[
         about: "Prometheus reads the alert rules, and they fire",
         run: Run::InTurn(alerts::run),
     },
-    Section { name: "deploy", about: "the Helm chart and the dashboards' queries", run: Run::InTurn(deploy::run) },
+    Section {
+        name: "deploy",
+        about: "the Helm chart and the dashboards' queries",
+        run: Run::InTurn(deploy::run),
+    },
     Section {
         name: "demo",
         about: "orders through lost nodes and a lost region, a verdict",

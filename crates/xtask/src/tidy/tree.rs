@@ -9,8 +9,32 @@ const ROOT_ENTRIES_MAX: usize = 20;
 const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// How files may end. A new kind is added here, with a reviewer looking.
 const EXTENSIONS: &[&str] = &[
-    "bin", "css", "dockerignore", "go", "gz", "html", "java", "js", "json", "lock", "md", "mjs", "mod", "png", "proto", "py",
-    "rs", "service", "sh", "sum", "svg", "toml", "tpl", "txt", "yaml", "yml",
+    "bin",
+    "css",
+    "dockerignore",
+    "go",
+    "gz",
+    "html",
+    "java",
+    "js",
+    "json",
+    "lock",
+    "md",
+    "mjs",
+    "mod",
+    "png",
+    "proto",
+    "py",
+    "rs",
+    "service",
+    "sh",
+    "sum",
+    "svg",
+    "toml",
+    "tpl",
+    "txt",
+    "yaml",
+    "yml",
 ];
 const WITHOUT_EXTENSION: &[&str] = &[".gitignore", ".gitattributes", "Dockerfile", "LICENSE", ".ci/run"];
 

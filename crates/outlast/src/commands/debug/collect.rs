@@ -27,8 +27,7 @@ const CLUSTER_ROUTES: [&str; 10] = [
     "recoveries",
 ];
 /// Below `/api/v1/hubs/HUB/`.
-const HUB_ROUTES: [&str; 5] =
-    ["partitions", "lease", "lease/changes", "limits", "recovery-policy"];
+const HUB_ROUTES: [&str; 5] = ["partitions", "lease", "lease/changes", "limits", "recovery-policy"];
 /// Without a quorum, many requests end only by timing out.
 const CONCURRENT_MAX: usize = 16;
 
