@@ -49,6 +49,9 @@ pub(crate) struct Arguments {
     /// Simulate rolling upgrades
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries"])]
     upgrades: bool,
+    /// Simulate switchover and failover between linked clusters
+    #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries", "upgrades"])]
+    links: bool,
     /// Print the full trace to stdout
     #[arg(long)]
     pub(crate) trace: bool,
@@ -82,6 +85,8 @@ impl Arguments {
             (CLUSTERS_FULL, marks::UPGRADES)
         } else if self.backups {
             (CLUSTERS_FULL, marks::BACKUPS)
+        } else if self.links {
+            (CLUSTERS_FULL, marks::LINKS)
         } else if self.recoveries {
             (CLUSTERS_FULL, marks::RECOVERIES)
         } else {
@@ -108,6 +113,8 @@ impl Arguments {
             &[Shape::Upgrade]
         } else if self.backups {
             &[Shape::Backup]
+        } else if self.links {
+            &[Shape::Link]
         } else if self.recoveries {
             &[Shape::Recovery]
         } else {

@@ -5,6 +5,7 @@
 //! - `recovery`: quorum loss, fences and recovery jobs around one world
 //! - [`faults`], [`workloads`]: its inputs
 //! - `rolling_upgrade`: an upgrade of Outlast under faults
+//! - `link`: switchover and failover between two clusters
 //! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
 //! - [`checkers`], [`violation`]: invariants; [`models`]: reference models
@@ -22,6 +23,7 @@ pub mod entities;
 pub mod faults;
 mod flapping;
 mod forced_recovery;
+mod link;
 mod log_alone;
 pub mod marks;
 pub mod models;

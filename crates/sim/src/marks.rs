@@ -172,6 +172,15 @@ pub const BACKUPS: &[&str] = &[
     "failed write took effect later",
 ];
 
+/// The marks of linked clusters.
+pub const LINKS: &[&str] = &[
+    "switchover completed",
+    "switchover aborted",
+    "cluster crashed during a switchover",
+    "failover lost writes",
+    "failover before the first snapshot",
+];
+
 /// The marks of rolling upgrades.
 pub const UPGRADES: &[&str] = &[
     "upgrade finalized",
@@ -226,7 +235,7 @@ impl Marks {
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
-                [PARTITIONS, WHOLE, FLAPPING, UPGRADES, BACKUPS, RECOVERIES]
+                [PARTITIONS, WHOLE, FLAPPING, UPGRADES, BACKUPS, LINKS, RECOVERIES]
                     .iter()
                     .any(|list| list.contains(&mark)),
                 "mark {mark:?} is in a list"
@@ -256,6 +265,7 @@ impl Marks {
             .chain(FLAPPING)
             .chain(UPGRADES)
             .chain(BACKUPS)
+            .chain(LINKS)
             .chain(RECOVERIES)
             .map(line)
             .collect()

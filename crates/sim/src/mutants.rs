@@ -24,6 +24,8 @@ impl Mutant {
             &[Shape::Cluster]
         } else if FLAPPING.contains(&self.name) {
             &[Shape::Flapping]
+        } else if archive::mutants::LINKS.contains(&self.name) {
+            &[Shape::Link]
         } else if self.name.starts_with("upgrade-") {
             &[Shape::Upgrade]
         } else if RECOVERIES.contains(&self.name) {
@@ -57,6 +59,7 @@ pub fn all() -> Vec<Mutant> {
     all.extend(of("storage", storage::mutants::ALL));
     all.extend(of("replication", replication::mutants::ALL));
     all.extend(of("archive", archive::mutants::ALL));
+    all.extend(of("archive", archive::mutants::LINKS));
     all.extend(of("control", control::mutants::ALL));
     all.extend(of("server", server::partition::mutants::ALL));
     all

@@ -47,6 +47,8 @@ pub enum Shape {
     Upgrade,
     /// A lease whose workers come and go.
     Flapping,
+    /// Two linked clusters.
+    Link,
     /// A whole cluster with its catalog.
     Cluster,
     /// A hub that is backed up and then restored.
@@ -62,6 +64,7 @@ impl std::fmt::Display for Shape {
             Self::Voters(voters) => write!(f, "--voters {voters}"),
             Self::Upgrade => f.write_str("--upgrades"),
             Self::Flapping => f.write_str("--flapping"),
+            Self::Link => f.write_str("--links"),
             Self::Cluster => f.write_str("--clusters"),
             Self::Backup => f.write_str("--backups"),
             Self::Recovery => f.write_str("--recoveries"),
@@ -126,6 +129,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
         Shape::Voters(voters) => play_in(partitions(options, voters), play),
         Shape::Upgrade => return crate::rolling_upgrade::run(options),
         Shape::Flapping => return crate::flapping::run(options),
+        Shape::Link => return crate::link::run(options),
         Shape::Cluster => play_in(whole::world(options.seed, options.keep_trace), whole::play),
         Shape::Backup => backup::play(options),
         Shape::Recovery => recovery::play(options),

@@ -8,7 +8,7 @@ pub(crate) mod catalog;
 pub(crate) mod readers;
 mod restored;
 mod restores;
-mod store;
+pub(crate) mod store;
 pub(crate) mod tasks;
 
 use archive::objects::Descriptor;

@@ -15,11 +15,12 @@ use super::tally::Tally;
 use crate::process::program;
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
-const PARTS: [(&str, &str); 7] = [
+const PARTS: [(&str, &str); 8] = [
     ("partition seeds", "--seeds 500 --cover-within 4000"),
     ("seeded bugs", "--mutants --seeds 2000"),
     ("flapping seeds", "--flapping --seeds 200"),
     ("upgrade seeds", "--upgrades --seeds 500"),
+    ("link seeds", "--links --seeds 200"),
     ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
     ("backup seeds", "--backups --seeds 200 --cover-within 4000"),
     ("recovery seeds", "--recoveries --seeds 200 --cover-within 4000"),

@@ -12,10 +12,11 @@ const FAULTS: &str = "docs/reference/fault-matrix.md";
 /// Each mark is reached somewhere, and each mark that the page on faults names is one.
 pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
     let lists = repository.texts.get(MARKS).map_or("", String::as_str);
-    let marks: BTreeSet<_> = ["PARTITIONS", "WHOLE", "FLAPPING", "UPGRADES", "BACKUPS", "RECOVERIES"]
-        .into_iter()
-        .flat_map(|name| listed(lists, name))
-        .collect();
+    let marks: BTreeSet<_> =
+        ["PARTITIONS", "WHOLE", "FLAPPING", "UPGRADES", "BACKUPS", "LINKS", "RECOVERIES"]
+            .into_iter()
+            .flat_map(|name| listed(lists, name))
+            .collect();
     let beside = |path: &str| path.starts_with("crates/sim/src") && path != MARKS;
     let reaching: String = repository.rust().filter(|(path, _)| beside(path)).map(|(_, text)| text).collect();
     let unreached = marks.iter().filter(|mark| !reaching.contains(&format!("\"{mark}\"")));
