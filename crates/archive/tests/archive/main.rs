@@ -6,5 +6,6 @@ mod damage;
 mod formats;
 mod fuzz;
 mod restore_points;
+mod standby;
 mod support;
 mod writers;

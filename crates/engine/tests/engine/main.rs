@@ -15,6 +15,7 @@ mod formats;
 mod imports;
 mod lease;
 mod limits;
+mod links;
 mod models;
 mod outcomes;
 mod payloads;

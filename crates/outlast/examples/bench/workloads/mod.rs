@@ -14,6 +14,7 @@ mod groups;
 mod hello;
 mod idle;
 mod latency;
+mod link;
 mod lists;
 mod long;
 mod machine;
@@ -35,7 +36,7 @@ use tokio::task::JoinSet;
 use crate::process::Server;
 
 /// All of them, in the order in which they run: the short ones first.
-pub(crate) const NAMES: [&str; 30] = [
+pub(crate) const NAMES: [&str; 31] = [
     "machine",
     "idle",
     "latency",
@@ -66,6 +67,7 @@ pub(crate) const NAMES: [&str; 30] = [
     "restore",
     "restore_scale",
     "recover",
+    "link",
 ];
 
 /// Syncs of the log counted by the server.
@@ -82,6 +84,7 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
         "backup" => return backup::overhead().await,
         "restore" => return backup::against_rebuild().await,
         "restore_scale" => return backup::scaling().await,
+        "link" => return link::run().await,
         "recover" => return recover::run().await,
         "cluster" => return cluster::run().await,
         "failover" => return failover::run().await,

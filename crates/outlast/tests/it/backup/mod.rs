@@ -3,6 +3,7 @@
 mod clustered;
 mod damage;
 mod disaster;
+mod linked;
 mod replace;
 mod store_faults;
 mod undo;

@@ -1,0 +1,168 @@
+//! Linked clusters: switchover, failover and failback between real clusters that share a directory.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::cluster::Cluster;
+use crate::until::until_it_is;
+
+const EVENTS: Settings = &[("OUTLAST_EVENTS__HUBS", "orders")];
+
+/// A directory behind a symbolic link, so that an outage begins and ends atomically.
+struct SharedStore(Scratch);
+
+impl SharedStore {
+    fn new() -> Self {
+        let store = Self(Scratch::new());
+        std::fs::create_dir_all(store.0.join("up")).expect("a directory can be created");
+        std::fs::write(store.0.join("down"), "").expect("a file can be created");
+        store.set("up");
+        store
+    }
+
+    fn set(&self, state: &str) {
+        std::os::unix::fs::symlink(self.0.join(state), self.0.join("next")).expect("a link can be created");
+        std::fs::rename(self.0.join("next"), self.0.join("mount")).expect("it can be renamed");
+    }
+
+    fn url(&self) -> String {
+        file_url(&self.0.join("mount/store"))
+    }
+
+    fn link(&self, owner: &Server, standby: &Server) {
+        run(owner, "hub create orders --partitions 2");
+        run(owner, &format!("backup enable orders --to {}", self.url()));
+        create(owner, "orders");
+        run(standby, &format!("link create orders --from {}", self.url()));
+        wait_until_ready(standby, "standby");
+    }
+}
+
+fn wait_until_ready(server: &Server, role: &str) -> Value {
+    server.ask_until(&words("link status orders"), |link| link["role"] == role && link["state"] == "ready")
+}
+
+fn wait_for_probe(server: &Server, status: &str) {
+    until_it_is(|| server.get("/readyz/hubs/orders"), |answer| answer.split(' ').nth(1) == Some(status));
+}
+
+fn wait_for_event(server: &Server, kind: &str) {
+    server.ask_until(&words("--hub orders events list --limit 1000"), |list| {
+        list["events"].as_array().into_iter().flatten().any(|it| it["type"] == format!("outlast.link.{kind}"))
+    });
+}
+
+fn switch_over(standby: &Server) {
+    wait_until_ready(standby, "standby");
+    let receipt = run(standby, "link switchover orders --abort-after 2m");
+    assert!(
+        receipt["kind"] == "switchover" && receipt["lost"] == 0 && receipt["complete"] == true,
+        "{receipt}"
+    );
+}
+
+#[test]
+fn orders_survive_switchover_failover_and_failback_and_the_receipt_equals_the_loss() {
+    let (cluster, store) = (Cluster::of_each(&[EVENTS; 3]), SharedStore::new());
+    cluster.is_at_rest();
+    let (east, mut west) = (cluster.nodes[1].server(), Server::start_with(&store.0.join("west"), EVENTS));
+    store.link(east, &west);
+    let told = refused(&west, "--hub orders instance start unhandled", "OL-6030");
+    assert!((0..3).any(|node| told.contains(&cluster.grpc(node))), "{told}");
+    wait_for_probe(east, "200");
+    wait_for_probe(&west, "503");
+
+    let program =
+        |role: &str| Program::start(python("link_orders.py").args([role, &east.grpc(), &west.grpc()]));
+    let (_workers, mut orders) = (program("work"), Orders(program("place")));
+    orders.0.tell("run");
+    orders.advance(3);
+    switch_over(&west);
+    // Only the worker that waited on the standby can complete these.
+    orders.advance(3);
+    orders.0.tell("stop");
+    orders.0.wait_for_lines(1, "stopped");
+    wait_for_probe(&west, "200");
+    wait_for_probe(east, "503");
+    wait_until_ready(east, "standby");
+    wait_for_event(&west, "switchover_completed");
+
+    // The owner acknowledges orders that it cannot archive, and then dies.
+    store.set("down");
+    let acknowledged = orders.advance(0) + 3;
+    (0..3).for_each(|_| orders.0.tell("add"));
+    orders.0.wait_for_lines(acknowledged, "acknowledged");
+    west.signal("KILL");
+    store.set("up");
+    refused(east, "link failover orders", "--yes");
+    let receipt = run(east, "link failover orders --yes");
+    assert!(
+        receipt["kind"] == "failover" && receipt["complete"] == false && receipt["lost"].is_null(),
+        "{receipt}"
+    );
+    wait_for_probe(east, "200");
+    let kept = instances(east, "orders");
+    let lost: BTreeSet<_> =
+        (0..acknowledged).map(|it| format!("order-{it}")).filter(|it| !kept.contains(it)).collect();
+    assert!((3..acknowledged).contains(&lost.len()), "{lost:?}");
+
+    west.kill_and_restart();
+    refused(&west, "--hub orders instance start unhandled", "OL-603");
+    let receipt = east.ask_until(&words("link receipt orders"), |receipt| receipt["complete"] == true);
+    assert_eq!(field(&receipt["lost_requests"], "id"), Vec::from_iter(lost.clone()));
+    let replayed = run(east, "link replay orders --yes");
+    assert_eq!(field(&replayed["commands"], "outcome"), vec!["applied"; lost.len()]);
+    wait_for_event(east, "loss_reported");
+
+    switch_over(&west);
+    assert_eq!(Orders::finish(&west, "orders", acknowledged), acknowledged);
+    until_it_is(|| west.get("/metrics"), |text| text.contains("outlast_link_owner{hub=\"orders\"} 1"));
+}
+
+#[test]
+fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
+    let store = SharedStore::new();
+    let mut east = Server::start(&store.0.join("east"));
+    let west = Server::start(&store.0.join("west"));
+    refused(&west, &format!("link create orders --from {}", store.url()), "backup enable");
+    refused(&west, "link switchover orders", "OL-6032");
+    store.link(&east, &west);
+    for command in ["link switchover orders", "link failover orders --yes", "hub delete orders --yes"] {
+        refused(&east, command, "OL-6033");
+    }
+    refused(&east, "backup disable orders --yes", "OL-6033");
+    refused(&east, "hub restore orders --replace --yes", "OL-6033");
+    refused(&west, "link failover orders --plan stale --yes", "OL-6033");
+    refused(&west, "hub create orders", "already exists");
+
+    start(&east, "orders", "first");
+    east.signal("KILL");
+    refused(&west, "link switchover orders --abort-after 1s", "OL-6035");
+    store.set("down");
+    east.kill_and_restart();
+    refused(&east, "--hub orders instance start unhandled", "OL-6031");
+    start(&east, "unlinked", "other");
+    store.set("up");
+    wait_for_probe(&east, "200");
+    start(&east, "orders", "second");
+
+    run(&west, "link delete orders --yes");
+    east.ask_until(&words("link status"), |list| list["links"] == json!([]));
+    until_it_is(
+        || std::fs::read_dir(store.0.join("west/standby")).map_or(0, Iterator::count),
+        |files| *files == 0,
+    );
+
+    // With a lease, a running owner stops by itself, until an operator overrides that.
+    let north = Server::start_with(&store.0.join("north"), &[("OUTLAST_LINK__LEASE", "3s")]);
+    run(&north, &format!("link create orders --from {}", store.url()));
+    wait_until_ready(&north, "standby");
+    refused(&west, &format!("link create orders --from {}", store.url()), "already has a standby");
+    store.set("down");
+    wait_for_probe(&east, "503");
+    refused(&east, "--hub orders instance start unhandled", "OL-6031");
+    run(&east, "link delete orders --force --yes");
+    wait_for_probe(&east, "200");
+    start(&east, "orders", "third");
+    assert_eq!(instances(&east, "orders"), ["first", "second", "third"]);
+}
