@@ -191,6 +191,25 @@ groups:
         annotations:
           summary: "A webhook receiver rejected events from task hub {{ $labels.hub }}; they are now dead letters"
           next: "outlast events dead-letters SUBSCRIPTION --hub {{ $labels.hub }}"
+      - alert: OutlastLinkDegraded
+        expr: max by (hub) (outlast_link_degraded) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby of task hub {{ $labels.hub }} is behind, or one of its clusters is unresponsive"
+          next: "outlast link status {{ $labels.hub }}; outlast explain OL-6036"
+      - alert: OutlastLinkUnconfirmed
+        expr: max by (hub) (outlast_backup_problem{code="OL-6031"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Task hub {{ $labels.hub }} is not served, because its ownership record cannot be read"
+          next: "outlast explain OL-6031"
+      - alert: OutlastLinkFailedOver
+        expr: sum by (hub) (increase(outlast_link_transfers_total{kind="failover"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Task hub {{ $labels.hub }} failed over to this cluster and may have lost writes"
+          next: "outlast link receipt {{ $labels.hub }}"
       - alert: OutlastBackupRpoHigh
         expr: max by (hub) (outlast_backup_rpo_seconds) > 300
         labels: { severity: warning }

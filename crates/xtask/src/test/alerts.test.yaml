@@ -141,6 +141,40 @@ tests:
             exp_annotations:
               summary: "Witness third is full for 2 partitions, which reject new work if they need it for quorum"
               next: outlast node list; outlast explain OL-4011
+  - name: a link degrades, loses its store and fails over
+    interval: 1m
+    input_series:
+      - series: outlast_link_degraded{hub="orders"}
+        values: 0x3 1x5
+      - series: outlast_backup_problem{hub="orders",code="OL-6031"}
+        values: 0x3 1x5
+      - series: outlast_link_transfers_total{hub="orders",kind="failover"}
+        values: 0x3 1x5
+    alert_rule_test:
+      - { eval_time: 2m, alertname: OutlastLinkDegraded }
+      - eval_time: 7m
+        alertname: OutlastLinkDegraded
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders }
+            exp_annotations:
+              summary: The standby of task hub orders is behind, or one of its clusters is unresponsive
+              next: outlast link status orders; outlast explain OL-6036
+      - { eval_time: 2m, alertname: OutlastLinkUnconfirmed }
+      - eval_time: 7m
+        alertname: OutlastLinkUnconfirmed
+        exp_alerts:
+          - exp_labels: { severity: critical, hub: orders }
+            exp_annotations:
+              summary: Task hub orders is not served, because its ownership record cannot be read
+              next: outlast explain OL-6031
+      - { eval_time: 2m, alertname: OutlastLinkFailedOver }
+      - eval_time: 7m
+        alertname: OutlastLinkFailedOver
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders }
+            exp_annotations:
+              summary: Task hub orders failed over to this cluster and may have lost writes
+              next: outlast link receipt orders
   - name: a backup store fails until there is a gap, and verification fails
     interval: 1m
     input_series:
