@@ -1,6 +1,6 @@
 //! The TLS certificate of the client listeners, reloaded when its files change.
 //!
-//! Only TLS 1.3 is supported. An unusable new file is reported once, and the old certificate stays in use.
+//! TLS 1.2 and 1.3 are offered. An unusable new file is reported once, and the old certificate stays in use.
 //! The CA for peer connections (`peers::net::tls`) grants no access here.
 
 use std::io;
@@ -179,7 +179,7 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
         ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(Wall(Arc::clone(clock))))
-            .with_protocol_versions(&[&rustls::version::TLS13])
+            .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
     let trust = match &texts.client_authority {
         None => None,
@@ -208,6 +208,7 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         .map_err(|error| format!("tls.certificate and tls.key: {error}"))?;
     // A resumed connection would not show its certificate again.
     config.send_tls13_tickets = 0;
+    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     let speaking = |alpn: &[u8]| {
         let mut config = config.clone();
         config.alpn_protocols = vec![alpn.to_vec()];

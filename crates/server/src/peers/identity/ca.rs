@@ -1,7 +1,6 @@
 //! The cluster's private certificate authority (CA), which certifies node identities.
 //!
-//! Certificates are backdated by a week to tolerate clock skew. They last ten years, and the CA's own lasts
-//! twenty.
+//! Certificates are backdated by a week to tolerate clock skew.
 
 use std::time::Duration;
 
@@ -23,6 +22,8 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 const NODE_YEARS: u32 = 10;
 /// Lifetime of the CA certificate.
 const AUTHORITY_YEARS: u32 = 20;
+/// Total validity of a listener certificate. Apple systems reject more than 825 days, even from a private CA.
+const LISTENER_VALIDITY: Duration = Duration::from_secs(824 * 86_400);
 /// An uncompressed P-256 point: a format byte and two coordinates.
 const PUBLIC_KEY_BYTES: usize = 65;
 
@@ -131,7 +132,8 @@ impl CertificateAuthority {
             return Err(Unusable::Text { what: "the names", why });
         }
         let key = new_key()?;
-        let params = params_for(names, vec![ExtendedKeyUsagePurpose::ServerAuth], now)?;
+        let mut params = params_for(names, vec![ExtendedKeyUsagePurpose::ServerAuth], now)?;
+        params.not_after = params.not_before + LISTENER_VALIDITY;
         let signed = params.signed_by(&Point(&key.public), &self.issuer);
         Ok((signed.map_err(failed("sign a certificate"))?.pem(), key))
     }
@@ -223,5 +225,15 @@ mod tests {
         for key in [&[][..], &[4; 64], &[2; 65], &[4; 66]] {
             assert!(authority.sign(NodeId(2), key, NOW).is_err(), "{} bytes", key.len());
         }
+    }
+
+    #[test]
+    fn a_listener_certificate_is_valid_for_less_than_825_days() {
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
+        let (pem, _) = authority.sign_for_clients(&["localhost".to_owned()], NOW).unwrap();
+        let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let (_, parsed) = x509_parser::parse_x509_certificate(&der).unwrap();
+        let validity = parsed.validity();
+        assert_eq!(validity.not_after.timestamp() - validity.not_before.timestamp(), 824 * 86_400);
     }
 }
