@@ -5,7 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::AsOf;
 use crate::client::operations;
-use crate::json::wire_names;
+use crate::keyword::keywords;
 
 operations! {
     /// Lists credentials.
@@ -79,7 +79,7 @@ pub struct NewCredential {
 }
 
 /// How a client authenticates.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = Proof)]
 pub enum AuthMethod {
@@ -90,10 +90,10 @@ pub enum AuthMethod {
     Certificate,
 }
 
-wire_names!(AuthMethod { Token: "token", Certificate: "certificate" });
+keywords!(AuthMethod { Token: "token", Certificate: "certificate" });
 
 /// A role that a credential can hold.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleName {
     /// Read-only access.
@@ -113,7 +113,7 @@ pub enum RoleName {
     Deployer,
 }
 
-wire_names!(RoleName {
+keywords!(RoleName {
     Viewer: "viewer",
     Worker: "worker",
     Client: "client",

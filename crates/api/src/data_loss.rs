@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::Recovery;
 use crate::client::operations;
+use crate::keyword::keywords;
 
 operations! {
     /// Records the decision about a recovery's data loss.
@@ -18,7 +19,7 @@ operations! {
 }
 
 /// The response to possible or certain data loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DataLossDecision {
     /// Thaw the partitions with the data that survived.
@@ -26,6 +27,8 @@ pub enum DataLossDecision {
     /// Leave them frozen until the task hub is replaced from its backup.
     Restore,
 }
+
+keywords!(DataLossDecision { Keep: "keep", Restore: "restore" });
 
 /// A decision about a recovery's data loss.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]

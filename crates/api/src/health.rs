@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
-use crate::json::{whole_number, wire_names};
+use crate::json::whole_number;
+use crate::keyword::keywords;
 
 operations! {
     /// Returns the health of the cluster and its components.
@@ -16,7 +17,7 @@ operations! {
 }
 
 /// A health level.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthState {
     /// No known problem.
@@ -28,7 +29,7 @@ pub enum HealthState {
     Error,
 }
 
-wire_names!(HealthState { Ok: "ok", Warning: "warning", Error: "error" });
+keywords!(HealthState { Ok: "ok", Warning: "warning", Error: "error" });
 
 /// The health of the cluster and its components.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

@@ -7,6 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
 use crate::json::{lenient, whole_number, wire_names};
+use crate::keyword::keywords;
 use crate::{AsOf, HubOwnership, LockSummary, Status};
 
 operations! {
@@ -172,7 +173,7 @@ wire_names!(HubState { Active: "active", Deleted: "deleted", Unknown: "unknown" 
 
 /// When activities may start. Responses, messages and reads always wait until the state they depend on is
 /// durable.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HubMode {
     /// After the turn that scheduled them is durable.
@@ -182,10 +183,10 @@ pub enum HubMode {
     Speculative,
 }
 
-wire_names!(HubMode { Conservative: "conservative", Speculative: "speculative" });
+keywords!(HubMode { Conservative: "conservative", Speculative: "speculative" });
 
 /// The failure level that partitions should survive, given enough nodes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HubSurvive {
     /// Any one node.
@@ -197,7 +198,7 @@ pub enum HubSurvive {
     Region,
 }
 
-wire_names!(HubSurvive { Host: "host", Zone: "zone", Region: "region" });
+keywords!(HubSurvive { Host: "host" | "node", Zone: "zone", Region: "region" | "site" });
 
 /// All task hubs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

@@ -8,6 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
 use crate::json::{present, wire_names};
+use crate::keyword::keywords;
 
 operations! {
     /// Starts an instance.
@@ -45,7 +46,7 @@ operations! {
 }
 
 /// The runtime status of an instance.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     /// Accepted but not started, or scheduled for later.
@@ -63,7 +64,7 @@ pub enum Status {
     Terminated,
 }
 
-wire_names!(Status {
+keywords!(Status {
     Pending: "pending",
     Running: "running",
     Suspended: "suspended",

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 
 use crate::AsOf;
 use crate::client::operations;
-use crate::json::{lenient, lenient_list, required_whole_number, whole_number, wire_names};
+use crate::json::{lenient, lenient_list, required_whole_number, whole_number};
+use crate::keyword::keywords;
 
 operations! {
     /// Returns a task hub's app lease.
@@ -135,7 +136,7 @@ pub struct HubLeaseMove {
 }
 
 /// Which workers receive a task hub's work.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HubOwnership {
     /// Only workers of the owner site and app.
@@ -145,10 +146,10 @@ pub enum HubOwnership {
     EverySite,
 }
 
-wire_names!(HubOwnership { OneSite: "one_site", EverySite: "every_site" });
+keywords!(HubOwnership { OneSite: "one_site", EverySite: "every_site" });
 
 /// How workers of apps other than the owner are treated. They receive no work in either case.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HubOtherApps {
     /// They are rejected with an error.
@@ -158,7 +159,7 @@ pub enum HubOtherApps {
     StandBy,
 }
 
-wire_names!(HubOtherApps { Refused: "refused", StandBy: "stand_by" });
+keywords!(HubOtherApps { Refused: "refused", StandBy: "stand_by" });
 
 /// The record of a completed lease change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
@@ -327,7 +328,7 @@ pub struct NewLeaseMove {
 }
 
 /// How a lease move treats blockers.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveMode {
     /// Reject the move if there are any.
@@ -339,7 +340,7 @@ pub enum MoveMode {
     DryRun,
 }
 
-wire_names!(MoveMode { Checked: "checked", Forced: "forced", DryRun: "dry_run" });
+keywords!(MoveMode { Checked: "checked", Forced: "forced", DryRun: "dry_run" });
 
 /// Changes a lease policy. Omitted fields are unchanged.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::DataLossRisk;
 use crate::client::operations;
+use crate::keyword::keywords;
 
 operations! {
     /// Plans the recovery of partitions that have lost their quorum.
@@ -252,7 +253,7 @@ pub struct ResolveParkedRequest {
 }
 
 /// What to do with a parked message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ParkedAction {
     /// Deliver it, possibly a second time.
@@ -260,3 +261,5 @@ pub enum ParkedAction {
     /// Delete it.
     Drop,
 }
+
+keywords!(ParkedAction { Resend: "resend", Drop: "drop" });

@@ -8,6 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
 use crate::json::{present, wire_names};
+use crate::keyword::keywords;
 use crate::{AsOf, Reason};
 
 operations! {
@@ -80,7 +81,7 @@ pub struct NewSchedule {
 }
 
 /// How to handle ticks missed while the server was unavailable.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum CatchUp {
     /// Skip them.
@@ -92,10 +93,10 @@ pub enum CatchUp {
     All,
 }
 
-wire_names!(CatchUp { Skip: "skip", One: "one", All: "all" });
+keywords!(CatchUp { Skip: "skip", One: "one", All: "all" });
 
 /// How to handle a tick while the previous run is active.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Overlap {
     /// Skip it.
@@ -107,7 +108,7 @@ pub enum Overlap {
     Wait,
 }
 
-wire_names!(Overlap { Skip: "skip", Allow: "allow", Wait: "wait" });
+keywords!(Overlap { Skip: "skip", Allow: "allow", Wait: "wait" });
 
 /// A schedule and its progress.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

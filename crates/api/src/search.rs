@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::client::operations;
-use crate::json::wire_names;
+use crate::keyword::keywords;
 use crate::{AsOf, InstanceQuery, Status};
 
 operations! {
@@ -35,7 +35,7 @@ pub struct InstanceCount {
 }
 
 /// An operation that can be applied by filter.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BulkAction {
     /// Suspends pending and running instances.
@@ -53,7 +53,7 @@ pub enum BulkAction {
     Purge,
 }
 
-wire_names!(BulkAction {
+keywords!(BulkAction {
     Suspend: "suspend",
     Resume: "resume",
     Terminate: "terminate",

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::client::operations;
-use crate::json::{whole_number, wire_names};
+use crate::json::whole_number;
+use crate::keyword::keywords;
 use crate::{
     BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
     NodeCapacity, ServiceSpec,
@@ -123,7 +124,7 @@ pub struct NodeSpec {
 }
 
 /// Whether a node should accept replicas.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = WantedNodeState)]
 pub enum NodeSpecState {
@@ -134,7 +135,7 @@ pub enum NodeSpecState {
     Draining,
 }
 
-wire_names!(NodeSpecState { Active: "active", Draining: "draining" });
+keywords!(NodeSpecState { Active: "active", Draining: "draining" });
 
 /// Request to plan or apply a specification.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::BackupTask;
 use crate::client::operations;
-use crate::json::wire_names;
+use crate::keyword::keywords;
 
 operations! {
     /// Starts a task that lists archived client commands and resubmits them.
@@ -13,7 +13,7 @@ operations! {
 }
 
 /// A kind of client command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplayKind {
     /// Start of an orchestration.
@@ -36,7 +36,7 @@ pub enum ReplayKind {
     Purge,
 }
 
-wire_names!(ReplayKind {
+keywords!(ReplayKind {
     Start: "start",
     Raise: "raise",
     Signal: "signal",

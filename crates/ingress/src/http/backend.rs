@@ -96,7 +96,7 @@ impl StatusFilter {
 
     /// Parses a query value.
     pub fn parse(word: &str) -> Option<Self> {
-        if word == Self::STUCK { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
+        if api::is_keyword(word, Self::STUCK) { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
     }
 }
 

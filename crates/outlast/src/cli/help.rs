@@ -127,7 +127,7 @@ pub(crate) fn command() -> Command {
     }
     template += &format!("\n{header}Global options:{header:#}\n{{options}}\n\n");
     template += "Run `outlast COMMAND --help` for the options and examples of a command.";
-    root.help_template(template)
+    super::keyword::ignore_case(root.help_template(template))
 }
 
 /// The examples for a command path such as `outlast hub create`.

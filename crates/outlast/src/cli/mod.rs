@@ -4,16 +4,16 @@
 
 pub(crate) mod duration;
 pub(crate) mod help;
+mod keyword;
 #[cfg(test)]
 mod reference;
 
 use std::path::PathBuf;
-use std::str::FromStr;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
+pub(crate) use self::keyword::{choice, variant};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
@@ -84,14 +84,6 @@ impl Global {
             crate::output::note(text);
         }
     }
-}
-
-/// Parses one of `names` into an API enum, whose JSON names use `_` where arguments use `-`.
-pub(crate) fn choice<T>(names: &'static [&'static str]) -> impl TypedValueParser<Value = T>
-where
-    T: FromStr<Err = serde::de::value::Error> + Clone + Send + Sync + 'static,
-{
-    PossibleValuesParser::new(names).try_map(|name| name.replace('-', "_").parse::<T>())
 }
 
 /// Output formats.

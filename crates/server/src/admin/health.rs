@@ -108,6 +108,9 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
             detail.to_owned(),
         ));
     }
+    for detail in super::site_names::case_conflicts(layout.nodes.iter().map(|node| node.site.as_str())) {
+        found.entry(Kind::Cluster.into()).or_default().push(Finding::own("sites", Health::Warning, detail));
+    }
     let verdicts = health::judge(found, reports.unwrap_or_default(), policy, now);
     let subjects: Vec<_> =
         verdicts.into_iter().map(|(subject, verdict)| to_subject(&layout, subject, verdict)).collect();

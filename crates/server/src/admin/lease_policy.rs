@@ -159,12 +159,12 @@ pub fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
 }
 
 fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, AdminError> {
-    let (rule, site) = match (text, text.strip_prefix("site=")) {
-        ("owner", _) => (PlaceRule::Owner, ""),
-        ("prefer-owner", _) => (PlaceRule::PreferOwner, ""),
-        ("every-site", _) => (PlaceRule::EverySite, ""),
-        (_, Some(site)) => (PlaceRule::OneSite, site),
-        (_, None) => {
+    let (rule, site) = match text.split_once('=') {
+        None if api::is_keyword(text, "owner") => (PlaceRule::Owner, ""),
+        None if api::is_keyword(text, "prefer-owner") => (PlaceRule::PreferOwner, ""),
+        None if api::is_keyword(text, "every-site") => (PlaceRule::EverySite, ""),
+        Some((key, site)) if api::is_keyword(key, "site") => (PlaceRule::OneSite, site),
+        Some(_) | None => {
             let detail = format!(
                 "the placement of {activity:?} must be `owner`, `prefer-owner`, `every-site` or `site=NAME`"
             );
@@ -210,7 +210,7 @@ fn read_fail_back(of: HubFailBack) -> Result<FailBack, AdminError> {
 
 fn read_window(text: &str) -> Option<Window> {
     let minute = |text: &str| -> Option<u32> {
-        let (hours, minutes) = text.split_once(':')?;
+        let (hours, minutes) = text.trim().split_once(':')?;
         let (hours, minutes): (u32, u32) = (hours.parse().ok()?, minutes.parse().ok()?);
         (hours < 24 && minutes < 60).then_some(hours * 60 + minutes)
     };

@@ -19,6 +19,7 @@ pub mod placement;
 pub mod planner;
 pub mod quorum;
 pub mod replicas;
+mod site_names;
 pub mod tolerance;
 pub mod warnings;
 mod workers;

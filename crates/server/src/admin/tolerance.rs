@@ -34,6 +34,7 @@ pub fn plan(layout: &Layout) -> ClusterPlan {
             .iter()
             .map(|hub| uncertainty_warning(layout, *hub))
             .chain(unmet_goals(layout))
+            .chain(super::site_names::case_conflicts(layout.nodes.iter().map(|node| node.site.as_str())))
             .collect(),
         moves: next.moves.iter().map(|step| planned(layout, step)).collect(),
         blocked: next.blocked.iter().take(NAMED_MAX).map(|blocked| stuck(layout, blocked)).collect(),

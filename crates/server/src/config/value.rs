@@ -96,13 +96,15 @@ impl Value {
             Kind::Text | Kind::Path => Ok(Self::Text(text.to_owned())),
             Kind::Texts => Ok(Self::Texts(items(text).map(str::to_owned).collect())),
             Kind::Addresses => items(text).map(parse_address).collect::<Result<_, _>>().map(Self::Addresses),
-            Kind::Flag => match text {
-                "true" => Ok(Self::Flag(true)),
-                "false" => Ok(Self::Flag(false)),
-                other => Err(format!("`{other}` is not a boolean")),
+            Kind::Flag => match text.to_ascii_lowercase().as_str() {
+                "true" | "yes" | "on" | "1" => Ok(Self::Flag(true)),
+                "false" | "no" | "off" | "0" => Ok(Self::Flag(false)),
+                _ => Err(format!("`{text}` is not a boolean")),
             },
-            Kind::Choice(words) if words.contains(&text) => Ok(Self::Text(text.to_owned())),
-            Kind::Choice(_) => Err(format!("`{text}` is not a valid choice")),
+            Kind::Choice(words) => match words.iter().find(|word| api::is_keyword(text, word)) {
+                Some(word) => Ok(Self::Text((*word).to_owned())),
+                None => Err(format!("`{text}` is not a valid choice")),
+            },
             Kind::Count { min, max } => {
                 let count = text.parse().map_err(|_| format!("`{text}` is not a whole number"))?;
                 within(count, min, max, text).map(Self::Count)
@@ -225,5 +227,17 @@ mod tests {
         let parsed = Value::parse(Kind::Addresses, "localhost:4001, [::1]:4001").expect("both parse");
         assert_eq!(parsed.to_string(), "127.0.0.1:4001,[::1]:4001");
         assert!(Value::parse(Kind::Addresses, "example.org:4001").is_err());
+    }
+
+    #[test]
+    fn other_spellings_give_the_canonical_value() {
+        let cases = [
+            (Kind::Flag, "True", "true"),
+            (Kind::Flag, "OFF", "false"),
+            (Kind::Choice(&["replace_finished"]), "Replace-Finished", "replace_finished"),
+        ];
+        for (kind, text, canonical) in cases {
+            assert_eq!(Value::parse(kind, text).unwrap().to_string(), canonical);
+        }
     }
 }

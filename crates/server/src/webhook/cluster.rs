@@ -20,13 +20,13 @@ pub enum ClusterEvent {
 impl ClusterEvent {
     /// Parses a word of a subscription's `types`.
     pub(crate) fn parse(word: &str) -> Option<Self> {
-        match word {
-            "node_down" => Some(Self::NodeDown),
-            "node_up" => Some(Self::NodeUp),
-            "quorum_lost" => Some(Self::QuorumLost),
-            "quorum_restored" => Some(Self::QuorumRestored),
-            _ => None,
-        }
+        let names = [
+            ("node_down", Self::NodeDown),
+            ("node_up", Self::NodeUp),
+            ("quorum_lost", Self::QuorumLost),
+            ("quorum_restored", Self::QuorumRestored),
+        ];
+        names.into_iter().find(|(name, _)| api::is_keyword(word, name)).map(|(_, event)| event)
     }
 }
 

@@ -76,7 +76,7 @@ pub fn word(what: Lifecycle) -> &'static str {
 
 /// Reads the word.
 pub fn parse(text: &str) -> Option<Lifecycle> {
-    Lifecycle::ALL.into_iter().find(|what| word(*what) == text)
+    Lifecycle::ALL.into_iter().find(|what| api::is_keyword(text, word(*what)))
 }
 
 /// A body and its type. `batch`: so many events a post may have. That decides its shape, so that a receiver does not

@@ -21,7 +21,7 @@ pub(crate) enum Credential {
         /// Credential name, which also appears in the audit log
         name: String,
         /// Role to grant; repeatable
-        #[arg(long = "role", required = true, value_enum, value_name = "ROLE")]
+        #[arg(long = "role", required = true, value_parser = crate::cli::variant::<Role>(), value_name = "ROLE")]
         roles: Vec<Role>,
         /// Restrict the credential to this task hub; repeatable
         #[arg(long = "for-hub", value_name = "HUB")]
