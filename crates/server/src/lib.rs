@@ -31,4 +31,5 @@ pub mod testing;
 pub mod transport;
 pub mod unattended;
 pub mod upgrade;
+pub mod values;
 pub mod webhook;

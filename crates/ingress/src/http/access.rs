@@ -16,11 +16,11 @@ use engine::catalog::{
 use engine::time::Timestamp;
 use http::StatusCode;
 use server::admin::audit;
-use server::admin::convert::time;
+use server::admin::convert::{resolve_time, time};
 use server::auth::{Action, ROLES, Resource, authorize_credential, role_name};
 use server::node::access::{audited, barred};
 use server::node::credentials::{TOKEN_PREFIX, token_hash};
-use server::observe::{codes, rfc3339};
+use server::observe::codes;
 
 use super::App;
 use super::extract::{Json, NamePath, NumberPath, Params, page_size};
@@ -84,8 +84,8 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
         ));
     }
     let expires = new.expires_at.as_deref().map(|text| {
-        let time = rfc3339::parse(text).map(|(seconds, nanos)| Timestamp::new(seconds, nanos));
-        time.ok_or_else(|| Problem::new(&codes::BODY_INVALID, "expires_at must be an RFC 3339 time"))
+        let time = resolve_time("expires_at", text, app.backend.wall());
+        time.map_err(|error| Problem::new(&codes::BODY_INVALID, error.to_string()))
     });
     // Two ids are 256 random bits.
     let token = (new.proof == AuthMethod::Token)

@@ -5,8 +5,6 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use server::config::{Kind, Value};
-
 /// Units for the bounds of [`parse_within`], in milliseconds.
 pub(crate) const SECOND: u64 = 1_000;
 pub(crate) const MINUTE: u64 = 60 * SECOND;
@@ -19,12 +17,19 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) fn parse_within(text: &str, millis: RangeInclusive<u64>) -> Result<Duration, String> {
-    let text = text.parse::<u64>().map_or_else(|_| text.to_owned(), |seconds| format!("{seconds}s"));
     let (min, max) = millis.into_inner();
-    let Value::Duration(duration) = Value::parse(Kind::Duration { min, max }, &text)? else {
-        return Err(format!("`{text}` is not a duration"));
+    let why = match server::values::duration::parse_or_seconds(text) {
+        Ok(duration) if duration < Duration::from_millis(min) => "is too small",
+        Ok(duration) if duration > Duration::from_millis(max) => "is too large",
+        Ok(duration) => return Ok(duration),
+        Err(why) => why,
     };
-    Ok(duration)
+    Err(format!("`{text}` {why}"))
+}
+
+/// Parses a duration for an API field in whole seconds, rounding up.
+pub(crate) fn seconds(text: &str) -> Result<u32, String> {
+    u32::try_from(parse(text)?.as_millis().div_ceil(1_000)).map_err(|_| format!("`{text}` is too large"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ pub(crate) mod help;
 mod keyword;
 #[cfg(test)]
 mod reference;
+pub(crate) mod text_file;
+pub(crate) mod time;
 
 use std::path::PathBuf;
 
@@ -34,9 +36,11 @@ pub(crate) struct Cli {
 impl Cli {
     /// Reads the command line.
     pub(crate) fn read() -> Result<Self, clap::Error> {
-        let typed = help::command().try_get_matches()?;
+        let mut command = help::command();
+        let typed = command.try_get_matches_from_mut(std::env::args_os())?;
         let mut cli = Self::from_arg_matches(&typed)?;
         cli.global.is_hub_typed = typed.value_source("hub") == Some(ValueSource::CommandLine);
+        time::assumed_zones(&command, &typed).iter().for_each(|note| cli.global.hint(note));
         Ok(cli)
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn read_roots(path: &Path) -> Result<RootCertStore, Failed> {
 pub(super) fn authorization(global: &Global, server: &str) -> Result<Option<HeaderValue>, Failed> {
     let unreadable = |path: &Path, error| Failed::usage(format!("--token-file {}: {error}", path.display()));
     let token = match &global.token_file {
-        Some(path) => Some(std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?),
+        Some(path) => Some(crate::cli::text_file::read(path).map_err(|error| unreadable(path, error))?),
         None => std::env::var("OUTLAST_TOKEN").ok(),
     };
     if token.is_some() && !server.starts_with("https://") && !endpoints::is_here(server) {

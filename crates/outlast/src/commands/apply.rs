@@ -62,6 +62,21 @@ fn read(file: &Path) -> Result<api::Specification, Failed> {
         let happened = format!("cannot read {}: {why}", file.display());
         Failed::new(Exit::Usage, &codes::BODY_INVALID, happened).not_happened("nothing was changed")
     };
-    let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    toml::from_str(&text).map_err(|error| wrong(error.to_string()))
+    let text = crate::cli::text_file::read(file).map_err(|error| wrong(error.to_string()))?;
+    let mut value: toml::Value = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    // Decoding the text itself gives errors with line numbers.
+    let specification = if quote_times(&mut value) > 0 { value.try_into() } else { toml::from_str(&text) };
+    specification.map_err(|error| wrong(error.to_string()))
+}
+
+/// Turns TOML's unquoted dates and times into strings, and counts them.
+fn quote_times(value: &mut toml::Value) -> usize {
+    match value {
+        toml::Value::Datetime(time) => {
+            *value = toml::Value::String(time.to_string());
+            1
+        }
+        toml::Value::Table(table) => table.iter_mut().map(|(_, value)| quote_times(value)).sum(),
+        _ => 0,
+    }
 }

@@ -133,7 +133,7 @@ pub(crate) fn loader(profile: Profile, file: Option<&Path>) -> Result<Loader, Fa
         Some((name.into_string().ok()?, value.into_string().ok()?))
     }));
     let Some(file) = file else { return Ok(loader) };
-    let text = std::fs::read_to_string(file).map_err(|error| {
+    let text = crate::cli::text_file::read(file).map_err(|error| {
         let happened = format!("{}: {error}", file.display());
         Failed::new(Exit::Usage, &codes::CONFIG_UNREADABLE, happened).not_happened("nothing was started")
     })?;

@@ -70,10 +70,10 @@ pub(crate) struct List {
     /// Only ids with this prefix
     #[arg(long)]
     prefix: Option<String>,
-    /// Only entities modified at or after this time (RFC 3339)
+    /// Only entities modified at or after this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     modified_from: Option<String>,
-    /// Only entities modified before this time (RFC 3339)
+    /// Only entities modified before this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     modified_before: Option<String>,
     /// Only entities that no worker can run
@@ -105,8 +105,8 @@ pub(crate) struct Signal {
     /// Operation input: JSON, @FILE, or - for standard input
     #[arg(long, value_name = "JSON")]
     data: Option<String>,
-    /// Deliver no earlier than this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Deliver no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::time::fixed)]
     at: Option<String>,
     #[command(flatten)]
     queue: Queue,

@@ -97,11 +97,11 @@ pub(crate) struct Spec {
     /// Interval between starts, such as 5m
     #[arg(long, value_name = "DURATION")]
     every: Option<String>,
-    /// Start no runs before this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Start no runs before this time, such as 2027-01-05T09:00Z or "in 2h"
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::time::fixed)]
     start_at: Option<String>,
-    /// Start no runs at or after this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Start no runs at or after this time, such as 2027-01-05T09:00Z or "in 2h"
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::time::fixed)]
     end_at: Option<String>,
     /// Which missed runs to start: skip, one or all [default: skip]
     #[arg(long, value_name = "POLICY", value_parser = or_default::<api::CatchUp>)]

@@ -7,7 +7,10 @@ use engine::catalog::{Mode, Survive};
 use engine::time::Timestamp;
 
 use super::AdminError;
+use crate::config::Kind;
 use crate::observe::rfc3339;
+use crate::values::duration;
+use crate::values::time::Time;
 
 /// Formats a timestamp as RFC 3339.
 pub fn time(at: Timestamp) -> String {
@@ -40,26 +43,28 @@ pub fn survive(survive: Survive) -> HubSurvive {
     }
 }
 
-/// Parses an RFC 3339 time. `field` names it in errors.
+fn invalid(field: &str, text: &str, why: &str) -> AdminError {
+    AdminError::InvalidParameter(format!("{field}: {text:?} {why}"))
+}
+
+/// Parses a time that must mean the same in a later request. `field` names it in errors.
 pub fn parse_time(field: &str, text: &str) -> Result<Timestamp, AdminError> {
-    let found = rfc3339::parse(text).map(|(seconds, nanos)| Timestamp::new(seconds, nanos));
-    found.ok_or_else(|| {
-        let detail = format!("{field}: {text:?} is not an RFC 3339 time such as 2026-11-21T12:00:00Z");
-        AdminError::InvalidParameter(detail)
-    })
+    let time = Time::parse(text).map_err(|why| invalid(field, text, &why))?;
+    time.absolute().ok_or_else(|| invalid(field, text, "is relative; use a fixed time here"))
+}
+
+/// Parses a time that may be relative to `now`.
+pub fn resolve_time(field: &str, text: &str, now: Timestamp) -> Result<Timestamp, AdminError> {
+    Time::parse(text).map(|time| time.resolve(now)).map_err(|why| invalid(field, text, &why))
 }
 
 /// Parses seconds, or a duration such as `500ms`.
 pub fn parse_span(field: &str, text: &str, max: Duration) -> Result<Duration, AdminError> {
-    use crate::config::{Kind, Value};
-
-    let with_unit =
-        if text.bytes().all(|byte| byte.is_ascii_digit()) { format!("{text}s") } else { text.to_owned() };
+    let why = match duration::parse_or_seconds(text) {
+        Ok(span) if span <= max => return Ok(span),
+        Ok(_) => "is too large",
+        Err(why) => why,
+    };
     let kind = Kind::Duration { min: 0, max: u64::try_from(max.as_millis()).unwrap_or(u64::MAX) };
-    match Value::parse(kind, &with_unit) {
-        Ok(Value::Duration(span)) => Ok(span),
-        Ok(_) | Err(_) => Err(AdminError::InvalidParameter(format!(
-            "{field}: {text:?} is not a valid duration; allowed: {kind}"
-        ))),
-    }
+    Err(invalid(field, text, &format!("{why}; allowed: {kind}")))
 }

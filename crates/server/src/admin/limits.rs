@@ -13,8 +13,8 @@ use crate::dispatch::{ITEM_BYTES_MAX, ITEM_BYTES_MIN};
 /// Upper bound of a concurrency limit, and of the starts per period.
 const COUNT_MAX: u32 = 1_000_000;
 const TIMEOUT_MAX: Duration = Duration::from_secs(7 * 86_400);
-/// Periods of a rate, in seconds. The first name of each is the one shown.
-const PERIODS: [(&str, u32); 5] = [("s", 1), ("m", 60), ("min", 60), ("h", 3_600), ("d", 86_400)];
+/// Periods of a rate, in seconds.
+const PERIODS: [(&str, u32); 4] = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
 
 fn invalid<T>(detail: impl Into<String>) -> Result<T, AdminError> {
     Err(AdminError::InvalidRequest(detail.into()))
@@ -64,7 +64,10 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
 
 fn parse_rate(text: &str) -> Result<Rate, AdminError> {
     let (starts, period) = text.split_once('/').unwrap_or((text, "s"));
-    match (starts.parse(), PERIODS.into_iter().find(|(name, _)| *name == period)) {
+    let period = crate::values::duration::parse(&format!("1 {period}")).ok();
+    let period =
+        PERIODS.into_iter().find(|(_, seconds)| Some(Duration::from_secs((*seconds).into())) == period);
+    match (starts.trim().parse(), period) {
         (Ok(starts @ 1..=COUNT_MAX), Some((_, seconds))) => Ok(Rate { starts, seconds }),
         _ => invalid(format!(
             "rate: {text:?} is not a whole number from 1 to {COUNT_MAX} per s, m, h or d, such as 10/s or 30/m"

@@ -67,6 +67,8 @@ fn as_text(value: &DeValue<'_>) -> Result<String, &'static str> {
             Ok(items?.join(","))
         }
         DeValue::Float(_) => Err("a number with a decimal point"),
+        // An unquoted `00:05:00`.
+        DeValue::Datetime(time) if time.date.is_none() => Ok(time.to_string()),
         DeValue::Datetime(_) => Err("a date"),
         DeValue::Table(_) => Err("a table"),
     }

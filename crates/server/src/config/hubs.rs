@@ -99,11 +99,11 @@ impl Retention {
         let parts = text.split_once('=').map(|(hub, time)| (hub.trim(), time.trim()));
         let parts = parts.filter(|(hub, _)| *hub == "*" || is_hub_name(hub));
         let (hub, time) = parts.ok_or_else(|| format!("`{text}` names no task hub"))?;
-        let keep = match (time != "forever").then(|| Value::parse(KEPT, time)).transpose()? {
+        let keep = match (!api::is_keyword(time, "forever")).then(|| Value::parse(KEPT, time)).transpose()? {
             Some(Value::Duration(keep)) => Some(keep),
             _ => None,
         };
-        if time.ends_with(['m', 's']) {
+        if ["m", "s", "ms"].contains(&time.trim_start_matches(|letter: char| !letter.is_alphabetic())) {
             return Err(format!("`{time}` is not in hours or days: `m` would be minutes, not months"));
         }
         match self.0.insert(hub.to_owned(), keep) {

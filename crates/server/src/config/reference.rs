@@ -11,7 +11,7 @@ const HEAD: &str = "# Settings
 Configure a node with a TOML file (`outlast serve --config FILE`), environment variables or, for common settings, flags.
 Flags override variables, which override the file. `outlast config show --origin` shows the source of each value.
 An unknown setting or an invalid value prevents startup, with an error that gives the file, line and allowed range.
-Sizes (`64MiB`) and durations (`500ms`, `5s`, `7d`) need a unit. In a variable, separate list items with commas.
+Sizes (`64MiB`) and [durations](values.md) (`500ms`, `1h30m`, `7d`) need a unit. In a variable, separate list items with commas.
 
 Some settings also accept an alias, which is the only name that older releases know. Keep the alias in any configuration that an older binary reads.
 One source cannot give the two names different values. `outlast config show -o json` lists both, and marks the alias with `alias_of`.

@@ -7,6 +7,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::values::duration;
+
 /// The kind of a setting, with its bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -109,12 +111,11 @@ impl Value {
                 let count = text.parse().map_err(|_| format!("`{text}` is not a whole number"))?;
                 within(count, min, max, text).map(Self::Count)
             }
-            Kind::Bytes { min, max } => {
-                within(parse_unit(text, &BYTE_UNITS, "64MiB")?, min, max, text).map(Self::Bytes)
-            }
+            Kind::Bytes { min, max } => within(parse_bytes(text)?, min, max, text).map(Self::Bytes),
             Kind::Duration { min, max } => {
-                let millis = within(parse_unit(text, &TIME_UNITS, "5s")?, min, max, text)?;
-                Ok(Self::Duration(Duration::from_millis(millis)))
+                let duration = duration::parse(text).map_err(|why| format!("`{text}` {why}"))?;
+                within(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX), min, max, text)?;
+                Ok(Self::Duration(duration))
             }
         }
     }
@@ -159,17 +160,17 @@ fn within(number: u64, min: u64, max: u64, text: &str) -> Result<u64, String> {
     Ok(number)
 }
 
-fn parse_unit(text: &str, units: &[(&str, u64)], example: &str) -> Result<u64, String> {
+fn parse_bytes(text: &str) -> Result<u64, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let factor = units.iter().find(|(name, _)| *name == unit.trim()).map(|(_, factor)| *factor);
+    let factor = BYTE_UNITS.iter().find(|(name, _)| api::is_keyword(unit, name)).map(|(_, factor)| *factor);
     match (number.parse::<u64>(), factor) {
         // Zero is the same in every unit.
         (Ok(0), _) if unit.is_empty() => Ok(0),
         (Ok(number), Some(factor)) => {
             number.checked_mul(factor).ok_or_else(|| format!("`{text}` is too large"))
         }
-        _ => Err(format!("`{text}` is not a number with a unit, like `{example}`")),
+        _ => Err(format!("`{text}` is not a number with a unit, like `64MiB`")),
     }
 }
 

@@ -11,15 +11,13 @@ mod tasks;
 mod undo;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::BackupSource;
-use engine::catalog::backup::KEEP_DAYS_MAX;
 use engine::time::Timestamp;
-use server::admin::convert::{parse_span, parse_time};
 use server::auth::{Action, Resource};
 use server::backup::{BackupError, BackupService, Selector};
 use server::observe::codes;
+use server::values::time::Time;
 
 pub(super) use self::config::{plan_specification, probe_locations};
 use super::App;
@@ -73,19 +71,18 @@ fn selector(app: &App, hub: &str, source: &BackupSource) -> Result<Selector, Pro
     Ok(Selector { hub: hub.to_owned(), from: source.from.clone(), archive: source.archive.clone(), at })
 }
 
-/// The duration of a relative time. It needs a unit, because a guess could restore the wrong state.
-fn age(text: &str) -> Option<Duration> {
-    let span = text.trim().strip_suffix("ago")?.trim_end();
-    let longest = Duration::from_secs(24 * 60 * 60) * KEEP_DAYS_MAX;
-    parse_span("at", span, longest).ok().filter(|_| span.ends_with(char::is_alphabetic))
+fn is_relative(text: &str) -> bool {
+    Time::parse(text).is_ok_and(|time| time.absolute().is_none())
 }
 
 /// `None` selects the newest restore point.
 fn restore_time(text: Option<&str>, now: Timestamp) -> Result<Option<Timestamp>, Problem> {
-    let Some(text) = text.map(str::trim).filter(|text| *text != "latest") else { return Ok(None) };
-    age(text).map_or_else(|| parse_time("at", text), |age| Ok(now.minus(age))).map(Some).map_err(|_| {
-        let forms = "use RFC 3339 with an offset (2027-01-05T09:00:00Z), an age (\"10m ago\") or \"latest\"";
-        Problem::new(&codes::PARAMETER_INVALID, format!("{text:?} is not a time; {forms}"))
+    let Some(text) = text.filter(|text| !api::is_keyword(text, "latest")) else { return Ok(None) };
+    Time::parse(text).map(|time| Some(time.resolve(now))).map_err(|why| {
+        Problem::new(
+            &codes::PARAMETER_INVALID,
+            format!("{text:?} {why}; \"latest\" is the newest restore point"),
+        )
     })
 }
 
@@ -99,7 +96,7 @@ mod tests {
         assert_eq!(parse("10m ago"), Ok(Some(Timestamp::new(400, 5))));
         assert_eq!(parse("1970-01-01T01:00:01.000000007+01:00"), Ok(Some(Timestamp::new(1, 7))));
         assert_eq!(parse("latest"), Ok(None));
-        for wrong in ["", "ago", "10 ago", "10m", "-1m ago", "99999999d ago", "2027-01-05T09:00:00"] {
+        for wrong in ["", "ago", "10 ago", "10m", "-1m ago", "99999999d ago", "01/05/2027"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }

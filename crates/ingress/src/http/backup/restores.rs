@@ -15,7 +15,7 @@ use server::backup::{Selector, report};
 use server::observe::codes;
 
 use super::tasks::{self, Started};
-use super::{age, restore_time, selector};
+use super::{is_relative, restore_time, selector};
 use crate::http::App;
 use crate::http::extract::{Json, NumberPath};
 use crate::http::permits::Need;
@@ -51,7 +51,7 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
     let relative = request
         .source
         .at
-        .filter(|at| age(at).is_some())
+        .filter(|at| is_relative(at))
         .map(|at| Vec::from_iter(at.split_whitespace()).join(" "));
     let request =
         HubsRequest { hubs, relative, preview: !request.no_preview, by: app.caller()?.name().to_owned() };

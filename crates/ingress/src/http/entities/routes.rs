@@ -12,7 +12,7 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use engine::time::Timestamp;
 use http::request::Parts;
-use server::admin::convert::parse_time;
+use server::admin::convert::resolve_time;
 use server::auth::{Action, Resource};
 use server::lists::States;
 use server::node::access::deed;
@@ -51,8 +51,9 @@ pub(in crate::http) fn parse_entity(text: &str) -> Result<EntityId, Problem> {
     EntityId::parse(text).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
 }
 
-fn parse_filter(query: &EntityQuery) -> Result<EntityFilter, Problem> {
-    let time = |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
+fn parse_filter(query: &EntityQuery, now: Timestamp) -> Result<EntityFilter, Problem> {
+    let time =
+        |field, text: &Option<String>| text.as_deref().map(|text| resolve_time(field, text, now)).transpose();
     let entities = EntitiesFilter {
         prefix: query.prefix.clone().unwrap_or_default(),
         modified_from: time("modified_from", &query.modified_from)?,
@@ -91,9 +92,11 @@ async fn list(
     read_mode: ReadMode,
 ) -> Result<JsonBody<EntityList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = parse_filter(&listing)?;
+    let filter = parse_filter(&listing, app.backend.wall())?;
+    // The cursor must stay valid while a relative time moves.
+    let identity = parse_filter(&listing, Timestamp::ZERO)?;
     let limit = page_size(listing.limit)?;
-    let name = format!("entities of {hub}: {filter:?}");
+    let name = format!("entities of {hub}: {identity:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (page, as_of) =
         read_mode.read(&*app.backend, app.backend.entities(hub, filter, after, limit)).await?;
@@ -133,7 +136,7 @@ async fn signal(
     repeat: IdempotencyKey,
     AnyJson(input): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
-    let at = signaling.at.map(|at| parse_time("at", &at)).transpose()?;
+    let at = signaling.at.map(|at| resolve_time("at", &at, app.backend.wall())).transpose()?;
     let input = parse_value("the operation's input", input)?;
     let command = signal_command(&app, &path.id, name, input, (at, repeat.request, None));
     done(&app, path, command).await

@@ -15,7 +15,8 @@ use engine::time::Timestamp;
 use http::request::Parts;
 use http::{HeaderMap, Uri, header};
 use serde_json::value::RawValue;
-use server::observe::{codes, rfc3339};
+use server::observe::codes;
+use server::values::time::Time;
 
 use super::payload::quoted;
 use super::{Refused, charset};
@@ -149,9 +150,13 @@ impl Call {
         let is_short = |(year, rest): &(&str, &str)| (1..4).contains(&year.len()) && rest.contains('T');
         let padded = text.split_once('-').filter(is_short).map(|(year, rest)| format!("{year:0>4}-{rest}"));
         let date = padded.as_deref().unwrap_or(text);
-        let found = rfc3339::parse(date).or_else(|| rfc3339::parse_civil(date));
-        let (seconds, nanos) = found.ok_or_else(|| unreadable(name, text, "a date"))?;
-        Ok(Some(Timestamp::new(seconds, nanos)))
+        match Time::parse(date).map(Time::absolute) {
+            Ok(Some(at)) => Ok(Some(at)),
+            Err(why) if why.contains("ambiguous") => {
+                Err(unreadable(name, text, &format!("a date; it {why}")))
+            }
+            Ok(None) | Err(_) => Err(unreadable(name, text, "a date")),
+        }
     }
 
     /// The `reason` parameter. A long one is shortened, because the engine copies it with each event or child.

@@ -4,11 +4,13 @@ use api::{InstanceQuery, Status};
 use axum::extract::{FromRequestParts, Query};
 use engine::limits::TAGS_MAX;
 use engine::partition::search::{Attributes, Period};
+use engine::time::Timestamp;
 use http::Uri;
 use http::request::Parts;
-use server::admin::convert::parse_time;
+use server::admin::convert::resolve_time;
 use server::observe::codes;
 
+use crate::http::App;
 use crate::http::backend::{Filter, StatusFilter};
 use crate::http::extract::{page_size, parse_name, take_parameter};
 use crate::http::problem::Problem;
@@ -17,21 +19,28 @@ use crate::http::problem::Problem;
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) filter: Filter,
+    /// Binds a cursor to the filter. It stays the same while a relative time moves.
+    pub(super) identity: String,
     pub(super) limit: usize,
     pub(super) cursor: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Selection {
+impl FromRequestParts<App> for Selection {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
         // `Query` cannot decode a repeated parameter.
         let (tag, rest) = take_parameter(&parts.uri, "tag")?;
         let rest: Uri = format!("/?{rest}").parse().map_err(|_| invalid("the query is too long"))?;
         let Query(query) =
             Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
         let query = InstanceQuery { tag, ..query };
-        Ok(Self { filter: parse_filter(&query)?, limit: page_size(query.limit)?, cursor: query.cursor })
+        Ok(Self {
+            filter: parse_filter(&query, app.backend.wall())?,
+            identity: format!("{:?}", parse_filter(&query, Timestamp::ZERO)?),
+            limit: page_size(query.limit)?,
+            cursor: query.cursor,
+        })
     }
 }
 
@@ -39,9 +48,10 @@ fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(&codes::PARAMETER_INVALID, detail)
 }
 
-fn parse_filter(query: &InstanceQuery) -> Result<Filter, Problem> {
+fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem> {
     let words = query.status.as_deref().unwrap_or("").split(',').filter(|word| !word.is_empty());
-    let time = |field, text: &Option<String>| text.as_deref().map(|text| parse_time(field, text)).transpose();
+    let time =
+        |field, text: &Option<String>| text.as_deref().map(|text| resolve_time(field, text, now)).transpose();
     if query.tag.len() > TAGS_MAX {
         return Err(invalid(format!("{} tags; an instance has at most {TAGS_MAX}", query.tag.len())));
     }

@@ -13,7 +13,7 @@ use engine::id::InstanceId;
 use engine::partition::command::{Command, RequestId, ReusePolicy, StartOrchestration};
 use engine::partition::effect::Reply;
 use http::{StatusCode, header};
-use server::admin::convert::{parse_span, parse_time};
+use server::admin::convert::{parse_span, resolve_time};
 use server::auth::{Action, Resource};
 use server::observe::codes;
 
@@ -91,7 +91,7 @@ fn start_command(
     request: Option<RequestId>,
 ) -> Result<Command, Problem> {
     let version = new.version.filter(|version| !version.is_empty());
-    let start_at = new.start_at.map(|at| parse_time("start_at", &at)).transpose()?;
+    let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.backend.wall())).transpose()?;
     Ok(Command::StartOrchestration(StartOrchestration {
         instance: id.as_str().to_owned(),
         request,
@@ -131,11 +131,11 @@ pub(in crate::http) fn wire_number(status: Status) -> i32 {
 async fn list(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Selection { filter, limit, cursor }: Selection,
+    Selection { filter, identity, limit, cursor }: Selection,
     read_mode: ReadMode,
 ) -> Result<JsonBody<InstanceList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let name = format!("instances of {hub}: {filter:?}");
+    let name = format!("instances of {hub}: {identity}");
     let after = cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
     let (page, as_of) =
         read_mode.read(&*app.backend, app.backend.instances(hub, filter, after, limit)).await?;

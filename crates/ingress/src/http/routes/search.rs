@@ -54,11 +54,11 @@ pub(super) fn routes() -> Vec<Route> {
 async fn count(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Selection { filter, cursor, .. }: Selection,
+    Selection { filter, identity, cursor, .. }: Selection,
     read_mode: ReadMode,
 ) -> Result<JsonBody<InstanceCount>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let name = format!("count of {hub}: {filter:?}");
+    let name = format!("count of {hub}: {identity}");
     let after = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     let from = cursor::list_place(after, InstanceId::parse)?;
     let read = Box::pin(async {
@@ -84,7 +84,7 @@ async fn count(
 async fn act(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Selection { filter, limit, cursor }: Selection,
+    Selection { filter, identity, limit, cursor }: Selection,
     head: Parts,
     Json(request): Json<BulkRequest>,
 ) -> Result<JsonBody<BulkResult>, Problem> {
@@ -95,13 +95,17 @@ async fn act(
     if head.headers.contains_key("outlast-when-unreachable") {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "a bulk action cannot be queued"));
     }
+    if identity != format!("{filter:?}") {
+        let detail = "a bulk action needs fixed times, or it would match more than its preview";
+        return Err(Problem::new(&codes::PARAMETER_INVALID, detail));
+    }
     if !dry_run && filter.created_before.is_none() {
         let detail = format!("to {action} by filter, preview with dry_run, then pass its created_before");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
     let hub = app.node()?.known_hub(&hub).await?;
     // Only the first request is audited and approved, so a cursor is bound to the operation with the hub's key.
-    let name = format!("{action} by {}: {dry_run} {} {filter:?}", app.caller()?.name(), operation.recursive);
+    let name = format!("{action} by {}: {dry_run} {} {identity}", app.caller()?.name(), operation.recursive);
     let signer = CursorSigner::new(hub.key(), &name);
     let (started, after) = match cursor.map(|text| signer.read(&text)).transpose()? {
         Some((started, after)) => (started, Some(after)),

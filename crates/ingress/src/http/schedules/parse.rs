@@ -9,7 +9,7 @@ use engine::catalog::is_node_name;
 use engine::partition::schedules::command::Spec;
 use engine::partition::schedules::{ScheduleView, command as stored};
 use engine::time::Timestamp;
-use server::admin::convert::{parse_span, parse_time, time};
+use server::admin::convert::{parse_span, resolve_time, time};
 use server::observe::codes;
 use server::schedules::cron::Cron;
 use server::schedules::plan;
@@ -43,7 +43,7 @@ fn invalid(detail: impl Into<String>) -> Problem {
 }
 
 /// Validates a schedule definition.
-pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
+pub(super) fn spec(new: NewSchedule, now: Timestamp) -> Result<Spec, Problem> {
     let every = new.every.as_deref().map(interval).transpose()?;
     let cron = new.cron.map(expression).transpose()?;
     if every.is_some() == cron.is_some() {
@@ -63,7 +63,7 @@ pub(super) fn spec(new: NewSchedule) -> Result<Spec, Problem> {
     let moment = |field: &str, text: Option<String>| {
         // Truncate to the displayed precision, so writing back a value changes nothing.
         let as_shown = |at: Timestamp| Timestamp::new(at.seconds(), at.nanos() / 1_000 * 1_000).into();
-        text.map(|text| parse_time(field, &text).map(as_shown)).transpose()
+        text.map(|text| resolve_time(field, &text, now).map(as_shown)).transpose()
     };
     let grace = new.grace.as_deref().map_or(Ok(GRACE), |text| parse_span("grace", text, GRACE_MAX))?;
     if grace.as_secs() == 0 {
@@ -164,7 +164,9 @@ mod tests {
     fn a_start_of_seven_digits_is_the_same_when_it_is_written_back() {
         let start = |at: &str| {
             let new = serde_json::json!({ "orchestration": "Report", "every": "1s", "start_at": at });
-            spec(serde_json::from_str(&new.to_string()).expect("a schedule")).expect("it can be").start_at
+            spec(serde_json::from_str(&new.to_string()).expect("a schedule"), Timestamp::ZERO)
+                .expect("it can be")
+                .start_at
         };
         let stored = start("2026-01-01T00:00:00.1234567Z");
         assert_eq!(start(&time(stored.expect("it has one").into())), stored);

@@ -103,7 +103,7 @@ async fn create(
     Json(new): Json<NewSchedule>,
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = put_command(&name, repeat, new, true)?;
+    let command = put_command(&app, &name, repeat, new, true)?;
     app.backend.put_schedule(hub.clone(), command).await?;
     Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
@@ -126,12 +126,13 @@ async fn update(
     Json(new): Json<NewSchedule>,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = PutSchedule { generation, ..put_command(&name, repeat, new, false)? };
+    let command = PutSchedule { generation, ..put_command(&app, &name, repeat, new, false)? };
     app.backend.put_schedule(hub.clone(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
 fn put_command(
+    app: &App,
     name: &str,
     repeat: IdempotencyKey,
     new: NewSchedule,
@@ -141,7 +142,7 @@ fn put_command(
     Ok(PutSchedule {
         name,
         request,
-        spec: Some(Box::new(parse::spec(new)?)),
+        spec: Some(Box::new(parse::spec(new, app.backend.wall())?)),
         create,
         ..PutSchedule::default()
     })

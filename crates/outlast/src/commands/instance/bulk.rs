@@ -41,7 +41,7 @@ impl Selection {
     }
 
     pub(super) async fn apply(self, request: BulkRequest, global: &Global) -> Result<Exit, Failed> {
-        let query = InstanceQuery { limit: Some(PAGE), ..self.filter.into() };
+        let query = InstanceQuery { limit: Some(PAGE), ..self.filter.with_fixed_times().into() };
         let preview = preview(query.clone(), &request, global).await?;
         let plan = describe(&request, preview.matched, &global.hub);
         if self.dry_run || preview.matched == 0 {
@@ -93,7 +93,18 @@ async fn apply(
     global: &Global,
 ) -> Result<BulkResult, Failed> {
     let (client, expected) = (Client::of(global), preview.matched);
-    let resume = format!("repeat the command with --created-before {}", preview.created_before);
+    let mut resume = format!("repeat the command with --created-before {}", preview.created_before);
+    // A relative time would select other instances by then, and no longer match the approval.
+    let times = [
+        ("created-from", &query.created_from),
+        ("updated-from", &query.updated_from),
+        ("updated-before", &query.updated_before),
+    ];
+    resume.extend(
+        times
+            .into_iter()
+            .filter_map(|(flag, time)| Some(format!(" --{flag} {}", api::shell_word(time.as_ref()?)))),
+    );
     global.hint(&format!("if this is interrupted, {resume}"));
     query.created_before = Some(preview.created_before.clone());
     let mut total = BulkResult { matched: 0, ..preview };

@@ -14,16 +14,16 @@ pub(super) struct Filter {
     /// Only ids with this prefix
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
-    /// Only instances created at or after this time (RFC 3339)
+    /// Only instances created at or after this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     created_from: Option<String>,
-    /// Only instances created before this time (RFC 3339)
+    /// Only instances created before this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     created_before: Option<String>,
-    /// Only instances last changed or finished at or after this time (RFC 3339)
+    /// Only instances last changed or finished at or after this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     updated_from: Option<String>,
-    /// Only instances last changed or finished before this time (RFC 3339)
+    /// Only instances last changed or finished before this time, such as 2027-01-05 or "10m ago"
     #[arg(long, value_name = "TIME")]
     updated_before: Option<String>,
     /// Only ids that contain this text
@@ -45,6 +45,23 @@ pub(super) struct Filter {
     /// Only instances whose custom status contains this text
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     custom_status: Option<String>,
+}
+
+impl Filter {
+    /// Fixes relative times, so that an action matches the same instances as its preview.
+    pub(super) fn with_fixed_times(mut self) -> Self {
+        let times = [
+            &mut self.created_from,
+            &mut self.created_before,
+            &mut self.updated_from,
+            &mut self.updated_before,
+        ];
+        for time in times.into_iter().flatten() {
+            let Ok(fixed) = crate::cli::time::fixed(time);
+            *time = fixed;
+        }
+        self
+    }
 }
 
 impl From<Filter> for api::InstanceQuery {

@@ -90,7 +90,7 @@ pub(super) fn compact(json: &str) -> serde_json::Result<Box<RawValue>> {
 /// Reads a JSON argument: inline, from `@FILE`, or from standard input for `-`.
 pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
     let (text, place) = match argument.strip_prefix('@') {
-        Some(file) => (std::fs::read_to_string(file), file),
+        Some(file) => (crate::cli::text_file::read(file.as_ref()), file),
         None if argument == "-" => (std::io::read_to_string(std::io::stdin()), "standard input"),
         None => (Ok(argument.to_owned()), "the command line"),
     };

@@ -34,8 +34,8 @@ pub(crate) struct Start {
     /// Tag to attach; repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<String>,
-    /// Start no earlier than this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Start no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::time::fixed)]
     at: Option<String>,
     /// Replace an existing instance with this id if it has one of these statuses
     #[arg(long, value_delimiter = ',', value_name = "STATUS")]

@@ -116,8 +116,8 @@ pub(crate) struct Target {
 
 #[derive(Debug, Args)]
 pub(crate) struct Failback {
-    /// Fail back once the preferred site has been up continuously for this many seconds
-    #[arg(long, value_name = "SECONDS", required_unless_present = "never")]
+    /// Fail back once the preferred site has been up continuously for this long, such as 10m
+    #[arg(long, value_name = "DURATION", value_parser = crate::cli::duration::seconds, required_unless_present = "never")]
     after: Option<u32>,
     /// Fail back only in this daily window (UTC), such as 22:00-04:00
     #[arg(long, value_name = "FROM-TO", requires = "after")]

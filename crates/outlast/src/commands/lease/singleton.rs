@@ -21,8 +21,8 @@ pub(crate) enum Singleton {
         /// Unique name of the program that wants it
         #[arg(long, alias = "by", value_name = "NAME")]
         holder: String,
-        /// Lease duration in seconds, from now
-        #[arg(long = "for", value_name = "SECONDS", default_value_t = 30)]
+        /// Lease duration from now
+        #[arg(long = "for", value_name = "DURATION", default_value = "30s", value_parser = crate::cli::duration::seconds)]
         seconds: u32,
     },
     /// Show the holder of a singleton
