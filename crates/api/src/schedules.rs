@@ -52,10 +52,10 @@ pub struct NewSchedule {
     /// Tags of each run.
     #[serde(default)]
     pub tags: BTreeMap<String, String>,
-    /// Cron expression: minute, hour, day of month, month, day of week.
+    /// Cron expression: second (optional), minute, hour, day of month, month, day of week.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
-    /// IANA time zone of `cron`. Defaults to UTC.
+    /// IANA or Windows time zone of `cron`. Defaults to UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     /// Interval: seconds, or a duration such as `5m`.
@@ -156,6 +156,9 @@ pub struct Schedule {
     /// Time of the next tick.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_at: Option<String>,
+    /// Times of the next three ticks, or fewer if the schedule ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_runs: Vec<String>,
     /// Scheduled time of the last tick that ran.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_at: Option<String>,

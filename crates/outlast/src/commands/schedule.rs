@@ -88,7 +88,7 @@ pub(crate) struct Spec {
     /// Input of each run
     #[arg(long, value_name = "JSON")]
     input: Option<String>,
-    /// Cron expression: minute, hour, day of month, month, day of week
+    /// Cron expression: second (optional), minute, hour, day of month, month, day of week; or @daily
     #[arg(long, conflicts_with = "every", value_name = "EXPRESSION")]
     cron: Option<String>,
     /// Time zone of the expression, such as Europe/Berlin [default: UTC]
@@ -216,13 +216,29 @@ fn interval(seconds: u64) -> String {
     format!("{}{name}", seconds / unit)
 }
 
+/// Also prints the next runs in the schedule's zone, so that a misread expression is noticed.
+fn show_with_next_runs(schedule: &Document<api::Schedule>, global: &Global) -> Result<Exit, Failed> {
+    let exit = output::show(schedule, COLUMNS, global)?;
+    let zone = schedule.zone.as_deref().unwrap_or("UTC");
+    let runs =
+        schedule.next_runs.iter().filter_map(|at| at.parse::<jiff::Timestamp>().ok()?.in_tz(zone).ok());
+    let lines: String = runs.map(|at| at.strftime("\n  %a %Y-%m-%d %H:%M:%S %Z").to_string()).collect();
+    if !lines.is_empty() {
+        global.hint(&format!("next runs:{lines}"));
+    }
+    Ok(exit)
+}
+
 impl Schedule {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         let hub = &global.hub;
         let request = match self {
-            Self::Create(spec) => api::create_schedule(hub, &spec.name, &spec.body(Default::default())?),
-            Self::Update(spec) => return output::show(&spec.update(&client, hub).await?, COLUMNS, global),
+            Self::Create(spec) => {
+                let request = api::create_schedule(hub, &spec.name, &spec.body(Default::default())?);
+                return show_with_next_runs(&client.send(request).await?, global);
+            }
+            Self::Update(spec) => return show_with_next_runs(&spec.update(&client, hub).await?, global),
             Self::Show { name, local } => local.apply(api::show_schedule(hub, &name)),
             Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
             Self::Resume { name } => api::resume_schedule(hub, &name),

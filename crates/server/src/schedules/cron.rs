@@ -1,8 +1,7 @@
-//! Five-field cron expressions, evaluated in a time zone.
+//! Cron expressions, evaluated in a time zone.
 //!
-//! The fields are minute, hour, day of month, month and day of week (0 and 7 are Sunday). They accept `*`,
-//! numbers, names, ranges, steps and lists. If both day fields are restricted, even by a step, either may
-//! match.
+//! With five fields, a day matches if either day field does, provided that both are restricted and neither
+//! starts with `*`. Six fields start with the second, and both day fields must always match.
 //!
 //! Across daylight saving changes, an expression that matches every hour follows real time, so its interval
 //! stays constant. Otherwise a skipped time fires when the clocks jump over it, and a repeated time fires
@@ -14,21 +13,42 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan as _};
 
+use super::cron_field::{Dialect, FIELDS, Selection};
+
+/// The cluster version from which every node can parse what [`Cron::is_extended`] reports.
+pub const EXTENDED_SINCE: u32 = 5;
+
 /// Steps of a search: years of days that do not match, and then some.
 const STEPS_MAX: u32 = 20_000;
 
-const MONTHS: [&str; 12] =
-    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
-const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+const NICKNAMES: [(&str, &str); 7] = [
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+    ("@monthly", "0 0 1 * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@hourly", "0 * * * *"),
+];
 
 /// A parsed expression: one bit for each value that counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cron {
+    seconds: u64,
     minutes: u64,
     hours: u64,
-    days: u64,
+    days: Selection,
     months: u64,
-    weekdays: u64,
+    weekdays: Selection,
+    day_rule: DayRule,
+    is_extended: bool,
+}
+
+/// Which of the two day fields must match.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DayRule {
+    Both,
+    Either,
 }
 
 /// All hours, days and days of the week.
@@ -39,29 +59,66 @@ const EVERY_WEEKDAY: u64 = (1 << 7) - 1;
 impl Cron {
     /// Reads an expression; the error says which field is wrong.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let fields: Vec<&str> = text.split_whitespace().collect();
-        let [minutes, hours, days, months, weekdays] = fields.as_slice() else {
-            return Err(format!(
-                "{text:?} has {} fields, not 5: minute, hour, day, month, weekday",
-                fields.len()
-            ));
+        if text.trim_start().starts_with('@') {
+            return Self::parse_nickname(text.trim());
+        }
+        let mut texts: Vec<&str> = text.split_whitespace().collect();
+        let (dialect, first_position) = match texts.len() {
+            5 => {
+                texts.insert(0, "0");
+                (Dialect::Vixie, 0)
+            }
+            6 => (Dialect::NCrontab, 1),
+            count => {
+                return Err(format!(
+                    "{text:?} has {count} fields, not 5 or 6: [second,] minute, hour, day, month, weekday"
+                ));
+            }
         };
-        let weekday_bits = field("field 5, day of the week", weekdays, 0, 7, &DAYS)?;
+        let mut fields = [Selection::default(); 6];
+        for (index, field) in FIELDS.into_iter().enumerate() {
+            fields[index] = field
+                .parse(texts[index], dialect)
+                .map_err(|why| format!("field {}, {why}", index + first_position))?;
+        }
+        let [seconds, minutes, hours, days, months, weekdays] = fields;
+        let has_star = texts[3].starts_with('*') || texts[5].starts_with('*');
+        let both_restrict = !has_star && days.values != EVERY_DAY && weekdays.values != EVERY_WEEKDAY;
         let cron = Self {
-            minutes: field("field 1, minute", minutes, 0, 59, &[])?,
-            hours: field("field 2, hour", hours, 0, 23, &[])?,
-            days: field("field 3, day of the month", days, 1, 31, &[])?,
-            months: field("field 4, month", months, 1, 12, &MONTHS)?,
-            weekdays: (weekday_bits | weekday_bits >> 7) & EVERY_WEEKDAY,
+            seconds: seconds.values,
+            minutes: minutes.values,
+            hours: hours.values,
+            days,
+            months: months.values,
+            weekdays,
+            day_rule: if both_restrict && dialect == Dialect::Vixie {
+                DayRule::Either
+            } else {
+                DayRule::Both
+            },
+            is_extended: dialect == Dialect::NCrontab || fields.iter().any(|field| field.is_extended),
         };
         let ever = cron.next_after(Timestamp::UNIX_EPOCH, &TimeZone::UTC);
         ever.map(|_| cron).ok_or_else(|| format!("{text:?} matches no calendar date"))
     }
 
+    fn parse_nickname(text: &str) -> Result<Self, String> {
+        let Some((_, fields)) = NICKNAMES.iter().find(|(name, _)| text.eq_ignore_ascii_case(name)) else {
+            let names = NICKNAMES.map(|(name, _)| name).join(", ");
+            return Err(format!("{text:?} is not one of {names}; for an interval, use `every`"));
+        };
+        Ok(Self { is_extended: true, ..Self::parse(fields)? })
+    }
+
+    /// Whether it needs more than five fields of numbers, three-letter names, ascending ranges and steps.
+    pub fn is_extended(&self) -> bool {
+        self.is_extended
+    }
+
     /// Refuses a step that is longer than its field, as `*/90` of minutes: it would tick each time that the field begins.
     /// [`Self::parse`] takes it, since schedules may have been stored with one.
     pub fn check_steps(text: &str) -> Result<(), String> {
-        for (field, values) in text.split_whitespace().zip([60_u32, 24, 31, 12, 7]) {
+        for (field, values) in text.split_whitespace().rev().zip(FIELDS.iter().rev().map(|it| it.count)) {
             let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
             if steps.any(|step| step > values) {
                 return Err(format!(
@@ -87,20 +144,20 @@ impl Cron {
         // The first and the last hour or day may be in it partly.
         let by_hour = (span.as_secs() / 3_600 + 2) * minutes;
         let by_day = (span.as_secs() / 86_400 + 2) * minutes * hours;
-        by_hour.min(by_day)
+        by_hour.min(by_day) * u64::from(self.seconds.count_ones())
     }
 
-    /// The next minute whose time on the clock is named.
+    /// The next second at which the clock matches.
     fn next_by_real_time(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        let mut at = whole_minute_after(after)?.to_zoned(zone.clone());
+        let mut at = Timestamp::from_second(after.as_second() + 1).ok()?.to_zoned(zone.clone());
         for _ in 0..STEPS_MAX {
             if !self.is_day(at.date()) {
                 let next = self.next_date(at.date())?.to_datetime(Time::midnight());
                 at = next.to_zoned(zone.clone()).ok()?;
-            } else if bit(self.minutes, at.minute()) {
-                return Some(at.timestamp());
+            } else if let Some(second) = self.seconds_left(at.time()).next() {
+                return at.timestamp().checked_add(i64::from(second - at.second()).seconds()).ok();
             } else {
-                at = at.checked_add(1.minute()).ok()?;
+                at = at.checked_add(i64::from(60 - at.second()).seconds()).ok()?;
             }
         }
         None
@@ -110,21 +167,30 @@ impl Cron {
     fn next_by_clock(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         // Not from the next minute on: clocks may jump just then.
         let mut at = zone.to_datetime(after);
-        at = at.with().second(0).subsec_nanosecond(0).build().ok()?;
+        at = at.with().subsec_nanosecond(0).build().ok()?;
         for _ in 0..STEPS_MAX {
             if !self.is_day(at.date()) {
                 at = self.next_date(at.date())?.to_datetime(Time::midnight());
             } else if !bit(self.hours, at.hour()) {
-                at = at.checked_add((60 - i64::from(at.minute())).minutes()).ok()?;
+                at = at.date().at(at.hour(), 0, 0, 0).checked_add(1.hour()).ok()?;
             } else {
-                let tick = bit(self.minutes, at.minute()).then(|| first_time(at, zone)).flatten();
-                if tick.is_some_and(|tick| tick > after) {
+                let times = self
+                    .seconds_left(at.time())
+                    .map(move |second| at.date().at(at.hour(), at.minute(), second, 0));
+                let tick = times.filter_map(|time| first_time(time, zone)).find(|tick| *tick > after);
+                if tick.is_some() {
                     return tick;
                 }
-                at = at.checked_add(1.minute()).ok()?;
+                at = at.checked_add(i64::from(60 - at.second()).seconds()).ok()?;
             }
         }
         None
+    }
+
+    /// The matching seconds from `time` to the end of its minute.
+    fn seconds_left(&self, time: Time) -> impl Iterator<Item = i8> {
+        let end = if bit(self.minutes, time.minute()) { 60 } else { 0 };
+        (time.second()..end).filter(move |second| bit(self.seconds, *second))
     }
 
     /// The next day, or the first one of the next month where this one is not named.
@@ -137,17 +203,17 @@ impl Cron {
     }
 
     fn is_day(&self, date: Date) -> bool {
-        let day = bit(self.days, date.day());
-        let weekday = bit(self.weekdays, date.weekday().to_sunday_zero_offset());
-        let both_restrict = self.days != EVERY_DAY && self.weekdays != EVERY_WEEKDAY;
-        let is_day = if both_restrict { day || weekday } else { day && weekday };
+        let (number, days_left) = (date.weekday().to_sunday_zero_offset(), date.days_in_month() - date.day());
+        let day = bit(self.days.values, date.day()) || bit(self.days.floating, days_left);
+        let weekday = bit(self.weekdays.values, number)
+            || bit(self.weekdays.floating, 7 * ((date.day() - 1) / 7 + 1) + number)
+            || days_left < 7 && bit(self.weekdays.floating, number);
+        let is_day = match self.day_rule {
+            DayRule::Both => day && weekday,
+            DayRule::Either => day || weekday,
+        };
         is_day && self.has_month(date)
     }
-}
-
-fn whole_minute_after(after: Timestamp) -> Option<Timestamp> {
-    let minute = after.as_second().div_euclid(60) + 1;
-    Timestamp::from_second(minute.checked_mul(60)?).ok()
 }
 
 /// When a clock shows this for the first time; where it never does, when it passes over it.
@@ -164,38 +230,6 @@ fn first_time(at: DateTime, zone: &TimeZone) -> Option<Timestamp> {
 
 fn bit(bits: u64, value: i8) -> bool {
     u32::try_from(value).is_ok_and(|value| bits >> value & 1 == 1)
-}
-
-fn field(name: &str, text: &str, min: u32, max: u32, names: &[&str]) -> Result<u64, String> {
-    let wrong = || format!("{name}: {text:?} must consist of values from {min} to {max}");
-    let number = |text: &str| {
-        let named = names.iter().position(|known| text.eq_ignore_ascii_case(known));
-        // Months are counted from 1, days of the week from 0, as their lists are.
-        let named = named.and_then(|at| u32::try_from(at).ok()).map(|at| at + min);
-        named.or_else(|| text.parse().ok().filter(|number| (min..=max).contains(number)))
-    };
-    let mut bits = 0;
-    for part in text.split(',') {
-        let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
-        let step: u32 =
-            step.map_or(Some(1), |step| step.parse().ok()).filter(|step| *step > 0).ok_or_else(wrong)?;
-        let (from, to) = match (range, range.split_once('-')) {
-            ("*", _) => (min, max),
-            (_, Some((from, to))) => (number(from).ok_or_else(wrong)?, number(to).ok_or_else(wrong)?),
-            (one, None) => {
-                let one = number(one).ok_or_else(wrong)?;
-                (one, if part.contains('/') { max } else { one })
-            }
-        };
-        // Sunday is 7 as well, and at the end of a range it is that.
-        let to = if names == DAYS && to == 0 && from > 0 { max } else { to };
-        if from > to {
-            return Err(wrong());
-        }
-        let steps = usize::try_from(step).map_err(|_| wrong())?;
-        bits = (from..=to).step_by(steps).fold(bits, |bits, value| bits | 1 << value);
-    }
-    Ok(bits)
 }
 
 #[cfg(test)]
@@ -257,11 +291,15 @@ mod tests {
         for (text, field) in [
             ("* * * *", "4 fields"),
             ("60 * * * *", "field 1, minute: \"60\""),
-            ("* 5-4 * * *", "field 2, hour"),
+            ("* 5-24 * * *", "field 2, hour"),
             ("* * 0 * *", "field 3, day of the month"),
             ("* * * foo *", "field 4, month"),
             ("* * * * 8", "field 5, day of the week"),
             ("*/0 * * * *", "field 1, minute"),
+            ("60 0 0 * * *", "field 1, second"),
+            ("0 9 * * ? *", "field 5, month"),
+            ("0 0 * * mon#6", "field 5"),
+            ("@reboot", "@daily"),
             ("0 0 31 2 *", "no calendar date"),
         ] {
             let error = Cron::parse(text).expect_err("it cannot be");
@@ -329,6 +367,69 @@ mod tests {
         assert_eq!(Cron::check_steps("*/60 */24 */31 */12 */7"), Ok(()));
         for wrong in ["*/90 * * * *", "0 1,*/48 * * *", "0 0 */45 * *"] {
             assert!(Cron::check_steps(wrong).is_err() && Cron::parse(wrong).is_ok(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn extended_syntax_fires_on_the_right_days() {
+        // 2030-01-01 is a Tuesday.
+        for (text, expected) in [
+            ("@Daily", ["01-02T00:00:00", "01-03T00:00:00"]),
+            ("0 9 L * *", ["01-31T09:00:00", "02-28T09:00:00"]),
+            ("0 9 L-2 * ?", ["01-29T09:00:00", "02-26T09:00:00"]),
+            ("0 9 * * 5L", ["01-25T09:00:00", "02-22T09:00:00"]),
+            ("0 9 ? * MON#2", ["01-14T09:00:00", "02-11T09:00:00"]),
+            ("0 9 * April Wednesday", ["04-03T09:00:00", "04-10T09:00:00"]),
+            ("0 22-4/4 * * *", ["01-01T02:00:00", "01-01T22:00:00"]),
+            ("0 9 * * sat-mon/2", ["01-05T09:00:00", "01-07T09:00:00"]),
+            ("*/40 * * * * *", ["01-01T00:00:40", "01-01T00:01:00"]),
+            ("15 30 9 13 * fri", ["09-13T09:30:15", "12-13T09:30:15"]),
+            ("0 0 9 * * 5/2", ["01-04T09:00:00", "01-11T09:00:00"]),
+        ] {
+            assert_eq!(
+                ticks(text, "UTC", "2030-01-01T00:00:00Z", 2),
+                expected.map(|it| format!("2030-{it}Z")),
+                "{text}"
+            );
+            assert!(Cron::parse(text).unwrap().is_extended(), "{text}");
+        }
+        assert!(!Cron::parse("*/5 1-4 1,15 JAN sat-sun").unwrap().is_extended());
+    }
+
+    #[test]
+    fn a_day_field_that_starts_with_a_star_must_match_together_with_the_other() {
+        assert_eq!(ticks("0 9 */2 * mon", "UTC", "2030-01-01T00:00:00Z", 1), ["2030-01-07T09:00:00Z"]);
+        assert_eq!(ticks("0 9 1-7 * */7", "UTC", "2030-01-01T00:00:00Z", 1), ["2030-01-06T09:00:00Z"]);
+    }
+
+    #[test]
+    fn seconds_in_a_skipped_hour_fire_once() {
+        assert_eq!(
+            ticks("10,20 30 2 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z", 2),
+            ["2026-03-29T01:00:00Z", "2026-03-30T00:30:10Z"]
+        );
+    }
+
+    #[test]
+    fn random_expressions_fire_at_the_first_matching_second() {
+        let random = platform::fault::SimEntropy::new(1);
+        for _ in 0..200 {
+            let [second, step, from, to, after] =
+                [60, 30, 24, 24, 1 << 31].map(|bound| i64::try_from(random.below(bound)).unwrap());
+            let text = format!("{second} */{} {from}-{to} * * *", step + 1);
+            let matches = |at: &i64| {
+                at % 60 == second
+                    && at / 60 % 60 % (step + 1) == 0
+                    && (at / 3_600 - from).rem_euclid(24) <= (to - from).rem_euclid(24)
+            };
+            let next = Cron::parse(&text)
+                .unwrap()
+                .next_after(Timestamp::from_second(after).unwrap(), &TimeZone::UTC);
+            assert_eq!(
+                next.map(Timestamp::as_second),
+                (after + 1..after + 90_000).find(matches),
+                "{text} after {after}"
+            );
         }
     }
 }

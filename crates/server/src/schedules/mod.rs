@@ -5,6 +5,7 @@
 //! (`engine::partition::schedules`).
 
 pub mod cron;
+mod cron_field;
 pub mod plan;
 #[cfg(test)]
 mod tests;

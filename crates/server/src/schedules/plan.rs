@@ -58,6 +58,14 @@ pub fn zone(name: &str) -> Option<TimeZone> {
     if name.is_empty() { Some(TimeZone::UTC) } else { TimeZone::get(name).ok() }
 }
 
+/// Translates a Windows time zone name, such as `W. Europe Standard Time`. Other names are unchanged.
+pub fn iana_zone_name(name: &str) -> &str {
+    match name.parse::<windows_timezones::WindowsTimezone>() {
+        Ok(windows) if zone(name).is_none() => windows.tzdb_id(),
+        Ok(_) | Err(_) => name,
+    }
+}
+
 /// Intervals count from the start, or from 1970 where there is none, so that they do not drift.
 fn every_after(start: Option<Timestamp>, every: u64, after: Timestamp) -> Option<Timestamp> {
     let anchor = start.unwrap_or(Timestamp::ZERO);
@@ -351,7 +359,8 @@ mod tests {
             zone: zone.to_owned(),
             ..Spec::default()
         };
-        let specs = [spec("0 0 * * *", "Europe/Oslo"), spec("0 0 L * *", ""), spec("0 0 * * *", "Mars/Gale")];
+        let specs =
+            [spec("0 0 * * *", "Europe/Oslo"), spec("0 0 LW * *", ""), spec("0 0 * * *", "Mars/Gale")];
         assert_eq!(specs.each_ref().map(is_readable), [true, false, false]);
     }
 

@@ -19,7 +19,7 @@ pub struct Spec {
     /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "4")]
     pub tags: BTreeMap<String, String>,
-    /// Five fields; absent where there is an interval.
+    /// A cron expression; absent where there is an interval.
     #[prost(string, optional, tag = "5")]
     pub cron: Option<String>,
     /// The time zone of `cron`, by its IANA name.

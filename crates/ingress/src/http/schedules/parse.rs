@@ -49,12 +49,12 @@ pub(super) fn spec(new: NewSchedule, now: Timestamp) -> Result<Spec, Problem> {
     if every.is_some() == cron.is_some() {
         return Err(invalid("cron, every: exactly one is required"));
     }
-    let zone = new.zone.unwrap_or_default();
+    let zone = plan::iana_zone_name(new.zone.as_deref().unwrap_or_default()).to_owned();
     if !zone.is_empty() && cron.is_none() {
         return Err(invalid("zone: allowed only with cron"));
     }
     if zone.len() > ZONE_BYTES_MAX || plan::zone(&zone).is_none() {
-        return Err(invalid("zone: must be an IANA time zone, such as Europe/Berlin"));
+        return Err(invalid("zone: must be an IANA time zone, such as Europe/Berlin, or a Windows one"));
     }
     let input = parse_value("input", new.input)?;
     if input.as_ref().is_some_and(|input| input.len() > INPUT_BYTES_MAX) {
@@ -119,8 +119,11 @@ pub(super) fn shown(view: ScheduleView) -> Schedule {
         (None, None) => ScheduleState::Over,
     };
     let moment = |moment: Option<engine::partition::command::Moment>| moment.map(|at| time(at.into()));
+    let next_runs =
+        std::iter::successors(view.next, |tick| plan::next_after(&spec, *tick)).take(3).map(time).collect();
     Schedule {
         as_of: None,
+        next_runs,
         name: view.name,
         generation: view.generation,
         orchestration: spec.orchestration,

@@ -6,13 +6,16 @@ use api::{
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use engine::catalog::Refusal;
 use engine::partition::command::RequestId;
 use engine::partition::schedules::command::{
     Change, ChangeSchedule, DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, Run,
 };
 use http::StatusCode;
 use server::auth::{Action, Resource};
+use server::node::HubError;
 use server::observe::codes;
+use server::schedules::cron::{Cron, EXTENDED_SINCE};
 
 use super::parse;
 use crate::http::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson, Params, page_size};
@@ -103,7 +106,7 @@ async fn create(
     Json(new): Json<NewSchedule>,
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = put_command(&app, &name, repeat, new, true)?;
+    let command = put_command(&app, &name, repeat, new, true).await?;
     app.backend.put_schedule(hub.clone(), command).await?;
     Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
@@ -126,12 +129,12 @@ async fn update(
     Json(new): Json<NewSchedule>,
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
-    let command = PutSchedule { generation, ..put_command(&app, &name, repeat, new, false)? };
+    let command = PutSchedule { generation, ..put_command(&app, &name, repeat, new, false).await? };
     app.backend.put_schedule(hub.clone(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
-fn put_command(
+async fn put_command(
     app: &App,
     name: &str,
     repeat: IdempotencyKey,
@@ -139,13 +142,14 @@ fn put_command(
     create: bool,
 ) -> Result<PutSchedule, Problem> {
     let (name, request) = (parse::name(name)?, repeat.request);
-    Ok(PutSchedule {
-        name,
-        request,
-        spec: Some(Box::new(parse::spec(new, app.backend.wall())?)),
-        create,
-        ..PutSchedule::default()
-    })
+    let spec = parse::spec(new, app.backend.wall())?;
+    // An older leader would skip the schedule.
+    let is_extended =
+        spec.cron.as_deref().is_some_and(|text| Cron::parse(text).is_ok_and(|it| it.is_extended()));
+    if is_extended && !app.node()?.has_edition(EXTENDED_SINCE).await? {
+        return Err(HubError::Barred(Refusal::NodesOlder).into());
+    }
+    Ok(PutSchedule { name, request, spec: Some(Box::new(spec)), create, ..PutSchedule::default() })
 }
 
 /// Deletes a schedule.

@@ -194,7 +194,7 @@ super::codes! { REQUEST_CODES
         "Choose another name, or change the existing schedule with `outlast schedule update NAME`."
     }
     Error SCHEDULE_INVALID "OL-2055" "schedule is invalid" {
-        "A schedule needs a name of 1 to 64 letters, digits, `-`, `_` or `.`; either a five-field cron expression (with an IANA time zone) or an interval of at least one second; and at least one future tick. The message names the problem."
+        "A schedule needs a name of 1 to 64 letters, digits, `-`, `_` or `.`; either a cron expression of five or six fields (with an IANA or Windows time zone) or an interval of at least one second; and at least one future tick. The message names the problem."
         "Nothing was changed."
         "Correct the schedule. See docs/guides/schedules.md for examples."
     }
