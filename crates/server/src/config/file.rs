@@ -30,26 +30,20 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Line>, Problem> {
         }
     })?;
     let mut lines = Vec::new();
-    for (section, value) in table.get_ref() {
-        let DeValue::Table(inner) = value.get_ref() else {
-            lines.push(line(text, section.get_ref().to_string(), section, value));
-            continue;
-        };
-        for (key, value) in inner {
-            let name = format!("{}.{}", section.get_ref(), key.get_ref());
-            match value.get_ref() {
-                // Only subscriptions are nested. The loader reports other nested keys as unknown.
-                DeValue::Table(fields) => {
-                    lines.extend(fields.iter().map(|(field, value)| {
-                        line(text, format!("{name}.{}", field.get_ref()), field, value)
-                    }))
-                }
-                _ => lines.push(line(text, name, key, value)),
-            }
-        }
-    }
+    flatten(text, "", table.get_ref(), &mut lines);
     lines.sort_by_key(|line| line.line);
     Ok(lines)
+}
+
+/// Adds a line for each value of `table` and of the tables in it.
+fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, lines: &mut Vec<Line>) {
+    for (name, value) in table {
+        let key = format!("{prefix}{}", name.get_ref());
+        match value.get_ref() {
+            DeValue::Table(inner) => flatten(text, &format!("{key}."), inner, lines),
+            _ => lines.push(line(text, key, name, value)),
+        }
+    }
 }
 
 fn line<K>(text: &str, key: String, name: &Spanned<K>, value: &Spanned<DeValue<'_>>) -> Line {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use engine::partition::feed::Lifecycle;
-use http::Uri;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use super::load::Origin;
 use super::problem::Problem;
@@ -27,7 +27,9 @@ pub struct Subscription {
     /// Where events are posted.
     pub url: Uri,
     /// Key for webhook signatures.
-    pub secret: Secret,
+    pub secret: Option<Secret>,
+    /// Added to each request. The values are marked sensitive, which keeps them out of `Debug`.
+    pub headers: HeaderMap,
     /// Event types to deliver. Empty means all.
     pub wanted: Vec<Lifecycle>,
     /// Node and quorum events to deliver. They must be requested by name.
@@ -86,9 +88,12 @@ fn is_name(name: &str) -> bool {
 }
 
 fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Option<Subscription> {
-    for field in fields.keys().filter(|field| !FIELDS.contains(&field.as_str())) {
-        wrong(field, format!("unknown setting; allowed: {}", FIELDS.join(", ")));
+    for field in
+        fields.keys().filter(|field| !FIELDS.contains(&field.as_str()) && !field.starts_with("headers."))
+    {
+        wrong(field, format!("unknown setting; allowed: {}, headers.NAME", FIELDS.join(", ")));
     }
+    let headers = parse_headers(fields, wrong);
     let mut text = |field: &str| match fields.get(field) {
         Some((Ok(text), _)) => Some(text.clone()),
         Some((Err(what), _)) => {
@@ -105,9 +110,12 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         }
     };
     let url = url.as_deref().map_or(Err("the webhook URL is required"), parse_url);
-    let secret = secret.as_deref().map_or(Err(SECRET), |text| Secret::parse(text).ok_or(SECRET));
+    let is_topic = url.as_ref().is_ok_and(|url| is_event_grid_topic(url, &headers));
+    let unsigned = if is_topic || !headers.is_empty() { Ok(None) } else { Err(SECRET) };
+    let secret =
+        secret.as_deref().map_or(unsigned, |text| Secret::parse(text.trim()).map(Some).ok_or(SECRET));
     let wanted = types.as_deref().map_or(Ok(Vec::new()), parse_types);
-    let format = format.as_deref().map_or(Ok(Format::CloudEvents), parse_format);
+    let format = format.as_deref().map_or(Ok(Format::CloudEvents), |text| parse_format(text, is_topic));
     let batch = batch.as_deref().map_or(Ok(1), parse_batch);
     let hub = hub.unwrap_or_else(|| "default".to_owned());
     check("hub", if engine::catalog::is_hub_name(&hub) { Ok(()) } else { Err("invalid task hub name") });
@@ -121,6 +129,7 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         hub,
         url: url.ok()?,
         secret: secret.ok()?,
+        headers,
         wanted: wanted.ok()?,
         cluster: types
             .unwrap_or_default()
@@ -131,6 +140,45 @@ fn one(name: &str, fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> Opt
         format: format.ok()?,
         batch: batch.ok()?,
     })
+}
+
+/// Reads the `headers.NAME` fields. Errors never quote a value.
+fn parse_headers(fields: &Fields, wrong: &mut impl FnMut(&str, String)) -> HeaderMap {
+    const RESERVED: [&str; 8] = [
+        "connection",
+        "content-length",
+        "content-type",
+        "host",
+        "transfer-encoding",
+        "webhook-id",
+        "webhook-signature",
+        "webhook-timestamp",
+    ];
+    let mut headers = HeaderMap::new();
+    for (field, (text, origin)) in fields {
+        let Some(name) = field.strip_prefix("headers.") else { continue };
+        // A variable's name cannot contain `-`. Its field sorts after the file's, and so overrides it.
+        let name =
+            if matches!(origin, Origin::Variable(_)) { name.replace('_', "-") } else { name.to_owned() };
+        let name = name.parse::<HeaderName>().ok().filter(|name| !RESERVED.contains(&name.as_str()));
+        let value = text.as_ref().ok().and_then(|text| HeaderValue::from_str(text.trim()).ok());
+        match (name, value.filter(|value| !value.is_empty())) {
+            (Some(name), Some(mut value)) => {
+                value.set_sensitive(true);
+                headers.insert(name, value);
+            }
+            (None, _) => wrong(field, "is not a header name, or is one that Outlast sets itself".to_owned()),
+            (_, None) => wrong(field, "must be one line of text, and not empty".to_owned()),
+        }
+    }
+    headers
+}
+
+/// Tells a topic from an event handler by its host name or its kind of key.
+fn is_event_grid_topic(url: &Uri, headers: &HeaderMap) -> bool {
+    url.host().is_some_and(|host| host.to_ascii_lowercase().contains(".eventgrid.azure."))
+        || url.query().is_some_and(|query| query.contains("aeg-sas-key="))
+        || headers.keys().any(|name| name.as_str().starts_with("aeg-sas-"))
 }
 
 const SECRET: &str =
@@ -176,12 +224,15 @@ fn parse_types(text: &str) -> Result<Vec<Lifecycle>, &'static str> {
     )
 }
 
-fn parse_format(text: &str) -> Result<Format, &'static str> {
-    match text {
-        "cloudevents" => Ok(Format::CloudEvents),
-        "event-grid" => Ok(Format::EventGrid),
-        _ => Err("allowed: cloudevents, event-grid"),
-    }
+fn parse_format(text: &str, is_topic: bool) -> Result<Format, &'static str> {
+    let grid = if is_topic { Format::EventGridTopic } else { Format::EventGrid };
+    let formats = [
+        ("cloudevents", Format::CloudEvents),
+        ("event-grid", grid),
+        ("event-grid-topic", Format::EventGridTopic),
+    ];
+    let found = formats.into_iter().find(|(name, _)| api::is_keyword(text, name));
+    found.map(|(_, format)| format).ok_or("allowed: cloudevents, event-grid, event-grid-topic")
 }
 
 fn parse_batch(text: &str) -> Result<usize, &'static str> {
@@ -257,5 +308,23 @@ mod tests {
             events(&table.replace("[events.mail]", "[events]\nretired = ['mail']\n[events.mail]"))
                 .names("orders", "mail")
         );
+    }
+
+    #[test]
+    fn headers_are_validated_and_never_printed() {
+        let file =
+            "[events.grid]\nurl = 'http://localhost/'\nformat = 'EventGrid'\nheaders.Aeg-Sas-Key = 'old'";
+        let load = |name: &str, value: &str| {
+            let variable = (format!("OUTLAST_EVENTS__GRID__HEADERS__{name}"), value.to_owned());
+            Loader::new(Profile::Serve).file("o.toml", file).environment([variable]).load()
+        };
+        let loaded = load("AEG_SAS_KEY", "hunter2").unwrap();
+        let grid = &loaded.config.events.subscriptions[0];
+        assert_eq!(grid.format, Format::EventGridTopic);
+        assert_eq!(grid.headers["aeg-sas-key"], "hunter2");
+        assert!(!format!("{loaded:?}").contains("hunter2"));
+        for (name, value) in [("HOST", "hunter2"), ("KEY", "hunter2\nmore")] {
+            assert!(!load(name, value).unwrap_err().to_string().contains("hunter2"));
+        }
     }
 }

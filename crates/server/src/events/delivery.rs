@@ -13,10 +13,11 @@ use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::feed::{FeedStatus, LifecycleEvent};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::lease;
+use super::receiver::Receiver;
 use super::sender::{Step, Terms, WebhookSender, pause_after};
 use crate::config::Subscription;
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
@@ -24,7 +25,7 @@ use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 use crate::webhook::envelope::{self, Origin};
 use crate::webhook::post::Outcome;
-use crate::webhook::post::{self, Connections, Post};
+use crate::webhook::post::{self, Connections};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
 const PAGE: usize = 512;
@@ -64,8 +65,9 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     let settings = &shared.node.config().events;
     let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name());
-    let subscriptions =
-        of_hub.map(|known| (known.clone(), Arc::new(Semaphore::new(settings.posts_max)))).collect();
+    let subscriptions = of_hub
+        .map(|known| (known.clone(), Arc::new(Receiver::new(&shared.node, known, &shared.connections))))
+        .collect();
     let serving = Arc::new(Serving {
         keep: settings.feed_of(hub.name()).map_or(0, |feed| feed.keep),
         subscriptions,
@@ -84,8 +86,7 @@ async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
 struct Serving {
     shared: Arc<Shared>,
     hub: Arc<Hub>,
-    /// Each with the posts that it may have under way.
-    subscriptions: Vec<(Subscription, Arc<Semaphore>)>,
+    subscriptions: Vec<(Subscription, Arc<Receiver>)>,
     keep: u64,
 }
 
@@ -94,7 +95,7 @@ impl Serving {
     async fn serve(self: Arc<Self>, partition: PartitionId) {
         let standing = self.configured(partition).await;
         let mut couriers = JoinSet::new();
-        for (subscription, posts) in &self.subscriptions {
+        for (subscription, receiver) in &self.subscriptions {
             let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
             let upto = upto.map_or(standing.last, |known| known.upto);
             let run = Run {
@@ -103,7 +104,7 @@ impl Serving {
                 partition,
                 lineage: standing.lineage,
                 subscription: subscription.clone(),
-                posts: Arc::clone(posts),
+                receiver: Arc::clone(receiver),
             };
             couriers.spawn(run.go(upto));
         }
@@ -166,26 +167,6 @@ impl Serving {
     }
 }
 
-/// Builds a signed request from a content type and a body.
-pub(super) fn signed(
-    node: &Node,
-    subscription: &Subscription,
-    id: String,
-    (kind, body): (&str, String),
-) -> Post {
-    let seconds = i64::try_from(node.clock().wall().as_secs()).unwrap_or(i64::MAX);
-    let mut headers = vec![
-        ("content-type", kind.to_owned()),
-        ("webhook-signature", subscription.secret.sign(&id, seconds, &body)),
-        ("webhook-timestamp", seconds.to_string()),
-        ("webhook-id", id),
-    ];
-    if subscription.format == envelope::Format::EventGrid {
-        headers.push(("aeg-event-type", "Notification".to_owned()));
-    }
-    Post { url: subscription.url.clone(), headers, body, permit: None }
-}
-
 /// A running webhook sender.
 #[derive(Debug)]
 struct Run {
@@ -194,7 +175,7 @@ struct Run {
     partition: PartitionId,
     lineage: u64,
     subscription: Subscription,
-    posts: Arc<Semaphore>,
+    receiver: Arc<Receiver>,
 }
 
 impl Run {
@@ -224,9 +205,15 @@ impl Run {
                     asked.map(|_| courier.on_acknowledged())
                 }
                 Step::Post(events) => {
-                    let outcome = self.post(&events).await;
-                    failure = self.count(&outcome, &events, failure.as_deref());
-                    courier.on_posted(outcome, self.now());
+                    match self.post(&events).await {
+                        // Short waits let settled events be acknowledged during the pause.
+                        Err(pause) => tokio::time::sleep(pause.min(Duration::from_secs(1))).await,
+                        Ok(Outcome::Refused(_)) if events.len() > 1 => courier.on_batch_refused(),
+                        Ok(outcome) => {
+                            failure = self.count(&outcome, &events, failure.as_deref());
+                            courier.on_posted(outcome, self.now());
+                        }
+                    }
                     Ok(())
                 }
                 Step::Pause(pause) => {
@@ -275,17 +262,14 @@ impl Run {
         Ok(())
     }
 
-    async fn post(&self, events: &[LifecycleEvent]) -> Outcome {
-        // Before it is signed: receivers refuse what was signed minutes ago.
-        let permit = Arc::clone(&self.posts).acquire_owned().await.ok();
+    async fn post(&self, events: &[LifecycleEvent]) -> Result<Outcome, Duration> {
         let origin = self.origin();
         let subscription = &self.subscription;
         let (kind, body) = envelope::body((subscription.format, subscription.batch), &origin, events);
         let mut id = events.first().map(|event| origin.id(event)).unwrap_or_default();
         // Receivers pass over an id that they know, and a repeat may have more events than the post before it.
         id.extend(events.iter().skip(1).map(|event| format!("-{}", event.number)).next_back());
-        let post = Post { permit, ..signed(&self.shared.node, subscription, id, (kind, body)) };
-        post::send(&self.shared.connections, post, self.shared.node.config().events.timeout).await
+        self.receiver.post(id, (kind, body)).await
     }
 
     fn origin(&self) -> Origin {

@@ -11,6 +11,7 @@ mod apps;
 mod delivery;
 pub mod lease;
 mod outages;
+mod receiver;
 pub mod sender;
 
 pub use delivery::run;

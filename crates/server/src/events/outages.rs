@@ -11,14 +11,14 @@ use engine::id::{HubId, NodeId};
 use engine::time::Timestamp;
 use serde_json::json;
 
-use super::delivery::signed;
+use super::receiver::Receiver;
 use super::sender::pause_after;
 use crate::config::Subscription;
 use crate::node::Node;
 use crate::node::cluster::outages::{Outages, by_hub};
 use crate::observe::{codes, rfc3339};
 use crate::webhook::cluster::{ClusterEvent, Notification};
-use crate::webhook::post::{self, Connections, Outcome};
+use crate::webhook::post::{Connections, Outcome};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -31,6 +31,7 @@ type Outage = (Vec<u32>, Timestamp);
 
 /// Posts one subscription's events in order, until cancelled.
 pub(super) async fn announce(node: Arc<Node>, subscription: Subscription, connections: Connections) {
+    let receiver = Receiver::new(&node, &subscription, &connections);
     let (mut outages, mut announced) = (node.outages(), BTreeMap::new());
     loop {
         let change = next_change(&outages.borrow_and_update(), &mut announced);
@@ -38,7 +39,7 @@ pub(super) async fn announce(node: Arc<Node>, subscription: Subscription, connec
             if subscription.cluster.contains(&event)
                 && let Some(notification) = notification(&node, event, subject, &outage)
             {
-                deliver(&node, &subscription, &connections, &notification).await;
+                deliver(&node, &subscription, &receiver, &notification).await;
             }
         } else if outages.changed().await.is_err() {
             return;
@@ -95,13 +96,17 @@ fn notification(
     Some(Notification { id, event, subject, time: rfc3339::since_1970(node.clock().wall()), data })
 }
 
-async fn deliver(node: &Node, subscription: &Subscription, connections: &Connections, event: &Notification) {
+async fn deliver(node: &Node, subscription: &Subscription, receiver: &Receiver, event: &Notification) {
     let (settings, clock) = (&node.config().events, &node.platform().clock);
     let deadline = clock.monotonic() + settings.retry_for;
     for attempt in 1..u32::MAX {
-        let request =
-            signed(node, subscription, event.id.clone(), event.body(subscription.format, subscription.batch));
-        let (why, will_retry) = match post::send(connections, request, settings.timeout).await {
+        let outcome = loop {
+            match receiver.post(event.id.clone(), event.body(subscription.format, subscription.batch)).await {
+                Ok(outcome) => break outcome,
+                Err(pause) => tokio::time::sleep(pause).await,
+            }
+        };
+        let (why, will_retry) = match outcome {
             Outcome::Taken => return,
             Outcome::Refused(why) => (why, false),
             Outcome::Failed(why) => (why, clock.monotonic() < deadline),

@@ -85,6 +85,8 @@ pub struct WebhookSender {
     owes_since: Duration,
     read: VecDeque<LifecycleEvent>,
     batch: Option<Batch>,
+    /// Events up to this number are posted one by one, because their batch was refused.
+    unbatched_until: u64,
     dead: Vec<Undelivered>,
     delivered: Vec<u64>,
     /// End of the current backoff.
@@ -126,6 +128,7 @@ impl WebhookSender {
             owes_since: Duration::ZERO,
             read: VecDeque::new(),
             batch: None,
+            unbatched_until: 0,
             dead: Vec::new(),
             delivered: Vec::new(),
             pause_until: Duration::ZERO,
@@ -196,12 +199,14 @@ impl WebhookSender {
     /// Builds the next batch, settling filtered-out events as it goes.
     fn take(&mut self, now: Duration) -> Option<Batch> {
         let mut events = Vec::new();
+        let is_unbatched = self.read.front().is_some_and(|event| event.number <= self.unbatched_until);
+        let events_max = if is_unbatched { 1 } else { self.terms.batch.max(1) };
         while let Some(event) = self.read.front() {
             let is_wanted = self.terms.wanted.is_empty() || self.terms.wanted.contains(&event.what);
             if !is_wanted && events.is_empty() {
                 self.settled = event.number;
             }
-            if is_wanted && events.len() >= self.terms.batch.max(1) {
+            if is_wanted && events.len() >= events_max {
                 break;
             }
             events.extend(self.read.pop_front().filter(|_| is_wanted));
@@ -250,6 +255,15 @@ impl WebhookSender {
                 self.pause_until = now + pause_after(batch.attempts);
                 self.batch = Some(batch);
             }
+        }
+    }
+
+    /// The receiver refused a post of several events. Posts each alone, so that only the cause becomes a dead
+    /// letter.
+    pub fn on_batch_refused(&mut self) {
+        for event in self.batch.take().into_iter().flat_map(|batch| batch.events).rev() {
+            self.unbatched_until = self.unbatched_until.max(event.number);
+            self.read.push_front(event);
         }
     }
 
@@ -447,5 +461,20 @@ mod tests {
         }
         assert_eq!(letters, [1, 2, 3, 4]);
         assert!((1..=3).contains(&acknowledgements), "{acknowledgements}");
+    }
+
+    #[test]
+    fn a_refused_batch_is_posted_again_one_by_one() {
+        let mut sender = courier(3);
+        sender.on_read((5..=9).map(|number| event(number, Lifecycle::Started)).collect());
+        assert_eq!(posted(sender.next(at(0))), [5, 6, 7]);
+        sender.on_batch_refused();
+        for expected in [vec![5], vec![6], vec![7], vec![8, 9]] {
+            assert_eq!(posted(sender.next(at(0))), expected);
+            let outcome = if expected == [6] { Outcome::Refused(String::new()) } else { Outcome::Taken };
+            sender.on_posted(outcome, at(0));
+        }
+        let Step::Acknowledge(settled) = sender.next(at(1)) else { panic!("no acknowledgement") };
+        assert_eq!((settled.upto, settled.dead.len(), settled.dead[0].number), (9, 1, 6));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::envelope::Format;
+use super::envelope::{Format, grid_body};
 
 /// An event about the cluster rather than about one hub's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +50,8 @@ impl Notification {
             ClusterEvent::QuorumLost => ("quorum", "Lost"),
             ClusterEvent::QuorumRestored => ("quorum", "Restored"),
         };
-        if format == Format::EventGrid {
-            let events = json!([{
+        if format != Format::CloudEvents {
+            let event = json!({
                 "id": id,
                 "topic": "/cluster",
                 "subject": format!("durable/{topic}/{change}"),
@@ -60,8 +60,8 @@ impl Notification {
                 "metadataVersion": "1",
                 "dataVersion": "1.0",
                 "data": data,
-            }]);
-            return ("application/json; charset=utf-8", events.to_string());
+            });
+            return grid_body(format, vec![event]);
         }
         let event = json!({
             "specversion": "1.0",

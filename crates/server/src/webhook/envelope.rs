@@ -16,6 +16,8 @@ pub enum Format {
     CloudEvents,
     /// The array that Event Grid delivers, with the fields of Durable Functions.
     EventGrid,
+    /// The same array as it is published to a topic: without `topic`, which Event Grid sets itself.
+    EventGridTopic,
 }
 
 /// Where an event comes from.
@@ -94,11 +96,20 @@ pub fn body(
             let all: Vec<Value> = events.iter().map(|event| cloud_event(origin, event)).collect();
             ("application/cloudevents-batch+json; charset=utf-8", Value::from(all).to_string())
         }
-        (Format::EventGrid, events) => {
+        (Format::EventGrid | Format::EventGridTopic, events) => {
             let all: Vec<Value> = events.iter().map(|event| grid_event(origin, event)).collect();
-            ("application/json; charset=utf-8", Value::from(all).to_string())
+            grid_body(format, all)
         }
     }
+}
+
+pub(super) fn grid_body(format: Format, mut events: Vec<Value>) -> (&'static str, String) {
+    if format == Format::EventGridTopic {
+        for event in events.iter_mut().filter_map(Value::as_object_mut) {
+            event.remove("topic");
+        }
+    }
+    ("application/json; charset=utf-8", Value::from(events).to_string())
 }
 
 fn time(event: &LifecycleEvent) -> String {
@@ -122,11 +133,12 @@ pub fn cloud_event(origin: &Origin, event: &LifecycleEvent) -> Value {
         "id": origin.id(event),
         "source": format!("/hubs/{}", origin.hub),
         "type": format!("outlast.{kind}.{}", word(event.what).trim_start_matches("backup_").trim_start_matches("link_")),
-        "subject": subject,
+        // CloudEvents forbids an empty subject, and a node need not have a site.
+        "subject": if subject.is_empty() { origin.hub.as_str() } else { subject },
         "time": time(event),
         "datacontenttype": "application/json",
-        // Orders the events of a partition, and so those of each instance.
-        "sequence": format!("{:020}", event.number),
+        // Unique within the source, and increasing within each partition. A hub has at most 1,024.
+        "sequence": format!("{:016}{:04}", event.number, origin.partition),
         "partitionkey": origin.partition.to_string(),
         "data": data,
     })

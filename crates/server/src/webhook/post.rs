@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, Uri, header};
+use http::response::Parts;
+use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -77,14 +78,28 @@ pub(crate) struct Post {
 
 /// Sends it and waits for the answer's head.
 pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duration) -> Outcome {
+    match exchange(connections, post, HeaderMap::new(), timeout).await {
+        Ok(head) => judged(head.status),
+        Err(outcome) => outcome,
+    }
+}
+
+/// Sends it with further headers, and returns the head of the response.
+pub(crate) async fn exchange(
+    connections: &Connections,
+    post: Post,
+    headers: HeaderMap,
+    timeout: Duration,
+) -> Result<Parts, Outcome> {
     let mut request = Request::builder().method(Method::POST).uri(post.url);
     for (name, value) in &post.headers {
         request = request.header(*name, value);
     }
     let request = request.header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION));
-    let Ok(request) = request.body(Full::new(Bytes::from(post.body))) else {
-        return Outcome::Refused("cannot build an HTTP request for the event".to_owned());
+    let Ok(mut request) = request.body(Full::new(Bytes::from(post.body))) else {
+        return Err(Outcome::Refused("cannot build an HTTP request for the event".to_owned()));
     };
+    request.headers_mut().extend(headers);
     match tokio::time::timeout(timeout, connections.request(request)).await {
         Ok(Ok(response)) => {
             let (head, body) = response.into_parts();
@@ -94,20 +109,21 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
                     tokio::time::timeout(BODY_WAIT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
                 drop(post.permit);
             });
-            judged(head.status)
+            Ok(head)
         }
-        Ok(Err(error)) => Outcome::Failed(with_causes(&error)),
-        Err(_) => Outcome::Failed(format!("no response within {timeout:?}")),
+        Ok(Err(error)) => Err(Outcome::Failed(with_causes(&error))),
+        Err(_) => Err(Outcome::Failed(format!("no response within {timeout:?}"))),
     }
 }
 
 /// What a receiver would answer to every repeat as well is no reason to repeat.
-fn judged(status: StatusCode) -> Outcome {
+pub(crate) fn judged(status: StatusCode) -> Outcome {
     let why = format!("answered {status}");
     match status {
         status if status.is_success() => Outcome::Taken,
         StatusCode::BAD_REQUEST
         | StatusCode::GONE
+        | StatusCode::UNSUPPORTED_MEDIA_TYPE
         | StatusCode::PAYLOAD_TOO_LARGE
         | StatusCode::UNPROCESSABLE_ENTITY => Outcome::Refused(why),
         _ => Outcome::Failed(why),

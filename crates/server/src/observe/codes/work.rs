@@ -99,7 +99,7 @@ super::codes! { WORK_CODES
         "Run `outlast status` to see why the partition is unavailable."
     }
     Warning EVENT_REFUSED "OL-3021" "webhook receiver rejected a lifecycle event" {
-        "The receiver responded with 400, 410, 413 or 422, which are treated as permanent failures."
+        "The receiver responded with 400, 410, 413, 415 or 422 (an Event Grid handler also with 401 or 403), which are treated as permanent failures."
         "The event becomes a dead letter and delivery continues. Beyond 10,000 dead letters per subscription and partition, the event counts as missed and remains only in the feed."
         "Fix the receiver, list the events with `outlast events dead-letters`, then run `outlast events resend`."
     }
