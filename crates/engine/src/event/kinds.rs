@@ -208,16 +208,16 @@ pub struct TimerFired {
 pub struct OrchestratorStarted {
     /// Set only by Dapr workers, whose protocol has this field. Other SDKs skip it.
     #[prost(message, optional, boxed, tag = "1")]
-    pub version: Option<Box<WorkflowVersion>>,
+    pub version: Option<Box<CodeVersion>>,
 }
 
-/// The code paths that a Dapr workflow chose in a turn, which a replay must choose again.
+/// The code paths that a Dapr orchestration chose in a turn, which a replay must choose again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct WorkflowVersion {
+pub struct CodeVersion {
     /// Names of the applied patches, in the order of their first use.
     #[prost(string, repeated, tag = "1")]
     pub patches: Vec<String>,
-    /// The named version of the workflow.
+    /// The named version of the orchestration.
     #[prost(string, optional, tag = "2")]
     pub name: Option<String>,
 }

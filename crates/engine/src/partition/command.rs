@@ -11,7 +11,7 @@ pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;
 
-use crate::event::{Action, FailureDetails, OrchestrationTraceContext, TraceContext, WorkflowVersion};
+use crate::event::{Action, CodeVersion, FailureDetails, OrchestrationTraceContext, TraceContext};
 use crate::partition::collections::Transact;
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
@@ -384,7 +384,7 @@ pub struct CompleteOrchestrationTurn {
     pub replaces_finished: bool,
     /// Recorded in the turn's `OrchestratorStarted`. From edition 5.
     #[prost(message, optional, boxed, tag = "201")]
-    pub version: Option<Box<WorkflowVersion>>,
+    pub version: Option<Box<CodeVersion>>,
 }
 
 /// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large

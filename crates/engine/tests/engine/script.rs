@@ -277,7 +277,7 @@ impl Script {
             trace: None,
             version: words
                 .get("patch")
-                .map(|patch| Box::new(engine::event::WorkflowVersion { patches: vec![patch], name: None })),
+                .map(|patch| Box::new(engine::event::CodeVersion { patches: vec![patch], name: None })),
         })
     }
 

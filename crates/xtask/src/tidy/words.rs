@@ -25,6 +25,9 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/outlast-sdk/Cargo.toml", "saga", "names the sample, which has the name that people look for"),
     ("crates/xtask/src/test/javascript.rs", "saga", "names the sample"),
     ("crates/outlast/tests/sdk/", "*", "programs for the published SDKs speak those SDKs' words"),
+    ("crates/ingress/src/grpc/workers/dapr/", "workflow", "Dapr's term, in its dialect"),
+    ("crates/ingress/src/grpc/service.rs", "workflow", "Dapr's method names"),
+    ("crates/server/src/observe/codes/request.rs", "workflow", "an error for Dapr's users"),
     ("crates/outlast/tests/stores/", "*", "names of third-party packages"),
 ];
 

@@ -27,7 +27,7 @@ use crate::grpc::status;
 pub(super) const SAID_CHARS_MAX: usize = 1_000;
 /// First edition in which the id reuse policy covers sub-orchestrations.
 const CHILD_REUSE_SINCE: u32 = 5;
-/// First edition that stores the versions and patches of Dapr workflows.
+/// First edition that stores the versions and patches of Dapr orchestrations.
 const PATCHES_SINCE: u32 = 5;
 
 /// An activity's outcome.
@@ -163,7 +163,7 @@ fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
         return Err(give_up(
             hub,
             &token,
-            "workflow versions and patches need cluster version 5; finish the upgrade",
+            "orchestration versions and patches need cluster version 5; finish the upgrade",
         ));
     }
     let replaces_finished = edition >= CHILD_REUSE_SINCE

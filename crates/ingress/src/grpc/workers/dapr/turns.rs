@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::event::{ScheduleTask, WorkflowVersion};
+use engine::event::{CodeVersion, ScheduleTask};
 use prost::Message as _;
 use server::observe::codes;
 
@@ -89,12 +89,12 @@ fn is_text(content: &[u8]) -> bool {
 }
 
 /// Workers repeat a patch for every check of it. One name beyond the limit is kept, so that validation fails.
-fn read_version(version: &[u8]) -> WorkflowVersion {
+fn read_version(version: &[u8]) -> CodeVersion {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut seen = BTreeSet::new();
     let patches = fields(version).filter(|field| field.number == 1).filter_map(|field| field.content);
     let patches = patches.filter(|patch| seen.insert(*patch)).take(turn::PATCHES_MAX + 1).map(text).collect();
-    WorkflowVersion { patches, name: content_of(version, 2).map(text) }
+    CodeVersion { patches, name: content_of(version, 2).map(text) }
 }
 
 fn translate_action(action: &[u8]) -> Result<Vec<u8>, String> {

@@ -31,7 +31,7 @@ const NOT_SUPPORTED: &str = "NotSupported";
 /// Maximum nesting of a failure's properties. Protobuf decoders, including the log's, accept 100 levels: 32
 /// causes, three per property level, and the enclosing messages.
 const PROPERTY_DEPTH_MAX: usize = 8;
-/// Distinct patches of a Dapr workflow.
+/// Distinct patches of a Dapr orchestration.
 pub(super) const PATCHES_MAX: usize = 1_000;
 /// Id of the action that fails an orchestration in place of its own.
 const ACTION_OURS: i32 = -1;
@@ -101,7 +101,7 @@ fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
     }
     if let Some(chosen) = &answer.version {
         if chosen.patches.len() > PATCHES_MAX {
-            return Err(invalid(format!("a workflow can apply at most {PATCHES_MAX} patches")));
+            return Err(invalid(format!("an orchestration can apply at most {PATCHES_MAX} patches")));
         }
         chosen.patches.iter().try_for_each(|patch| short("a patch name", patch))?;
         version(chosen.name.as_deref())?;

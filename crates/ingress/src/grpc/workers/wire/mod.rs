@@ -2,7 +2,7 @@
 //!
 //! Field numbers match `orchestrator_service.proto`, which a test verifies.
 
-use engine::event::{Action, FailureDetails, OrchestrationTraceContext, WorkflowVersion};
+use engine::event::{Action, CodeVersion, FailureDetails, OrchestrationTraceContext};
 use outlast_proto::durable_task::{EntityBatchResult, GetWorkItemsRequest};
 
 /// `OrchestratorResponse`.
@@ -29,7 +29,7 @@ pub(in crate::grpc) struct TurnAnswer {
     pub(in crate::grpc) chunk_index: Option<i32>,
     /// Not in the protocol: `dapr` moves a Dapr worker's version here.
     #[prost(message, optional, boxed, tag = "200")]
-    pub(in crate::grpc) version: Option<Box<WorkflowVersion>>,
+    pub(in crate::grpc) version: Option<Box<CodeVersion>>,
     /// Not in the protocol: a Dapr worker does not have the version that the history names.
     #[prost(bool, tag = "201")]
     pub(in crate::grpc) lacks_version: bool,
