@@ -79,12 +79,13 @@ impl Server {
         let addresses = listening.addresses();
         let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
         let (phase, _) = watch::channel(Phase::Serving);
+        let until = |wanted: Phase| reached(phase.subscribe(), wanted);
         let mut listeners = JoinSet::new();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
         let doors = Authenticators::new(&config, &platform, api.access())?;
         for listener in listening.http {
-            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            let stopped = until(Phase::Stopped);
             let door = doors.of(&listener, Protocol::Http);
             let router = http::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
             listeners.spawn(http::serve(listener.socket, router, door, stopped));
@@ -96,54 +97,46 @@ impl Server {
         // After the directory is locked, and before the location is registered.
         server::node::cluster::location::store(&*node.platform().disk, node.config());
         if let Some(membership) = &mut membership {
-            let stopped = reached(phase.subscribe(), Phase::Stopped);
-            membership.begin(&node, &mut listeners, stopped).await?;
+            membership.begin(&node, &mut listeners, until(Phase::Stopped)).await?;
         } else {
-            let stopped = reached(phase.subscribe(), Phase::Stopped);
-            listeners.spawn(leases::run_alone(Arc::clone(&node), stopped));
-            let stopped = reached(phase.subscribe(), Phase::Stopped);
-            listeners.spawn(server::node::follow_late_changes(Arc::clone(&node), stopped));
+            listeners.spawn(leases::run_alone(Arc::clone(&node), until(Phase::Stopped)));
+            listeners.spawn(server::node::follow_late_changes(Arc::clone(&node), until(Phase::Stopped)));
         }
         let backup = BackupService::new(Arc::clone(&node));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
-        let stopped = reached(phase.subscribe(), Phase::Stopped);
-        listeners.spawn(server::offline::announce::run(Arc::clone(&backup), stopped));
-        let stopped = reached(phase.subscribe(), Phase::Draining);
-        listeners.spawn(server::unattended::run(Arc::clone(&backup), stopped));
-        listeners.spawn(watchdog::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
+        listeners.spawn(server::offline::announce::run(Arc::clone(&backup), until(Phase::Stopped)));
+        listeners.spawn(server::unattended::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(watchdog::run(Arc::clone(&node), until(Phase::Stopped)));
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
             let door = doors.of(&listener, Protocol::Grpc);
             let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
             listeners.spawn_on(serving, &calls.handle());
         }
-        listeners.spawn(server::otlp::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped)));
+        listeners.spawn(server::otlp::run(Arc::clone(&node), until(Phase::Stopped)));
         let agent = Agent::new(Arc::clone(&backup), Arc::clone(api.access()), service_endpoints(&addresses));
-        listeners.spawn(hosting::run(Arc::clone(&agent), reached(phase.subscribe(), Phase::Stopped)));
-        let stopped = reached(phase.subscribe(), Phase::Draining);
-        listeners.spawn(server::faults::run(Arc::clone(&backup), grpc_urls(&addresses), stopped));
+        listeners.spawn(hosting::run(Arc::clone(&agent), until(Phase::Stopped)));
+        listeners.spawn(server::faults::run(
+            Arc::clone(&backup),
+            grpc_urls(&addresses),
+            until(Phase::Draining),
+        ));
         doors.watch(&node, &mut listeners, &phase);
         listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
-        let stopped = reached(phase.subscribe(), Phase::Stopped);
-        listeners.spawn(events::run(Arc::clone(&node), stopped));
-        let stopped = reached(phase.subscribe(), Phase::Draining);
-        listeners.spawn(schedules::run(Arc::clone(&node), stopped));
-        let stopped = reached(phase.subscribe(), Phase::Draining);
-        listeners.spawn(retention::run(Arc::clone(&node), stopped));
-        listeners
-            .spawn(server::recovery::run(Arc::clone(&backup), reached(phase.subscribe(), Phase::Draining)));
-        listeners.spawn(server::upgrade::run(Arc::clone(&node), reached(phase.subscribe(), Phase::Draining)));
+        listeners.spawn(events::run(Arc::clone(&node), until(Phase::Stopped)));
+        listeners.spawn(schedules::run(Arc::clone(&node), until(Phase::Draining)));
+        listeners.spawn(retention::run(Arc::clone(&node), until(Phase::Draining)));
+        listeners.spawn(server::recovery::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(server::upgrade::run(Arc::clone(&node), until(Phase::Draining)));
         let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
-        let stopped = reached(phase.subscribe(), Phase::Stopped);
-        listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), stopped));
-        listeners.spawn(backup.run(reached(phase.subscribe(), Phase::Stopped)));
-        let stopped = reached(phase.subscribe(), Phase::Draining);
-        listeners.spawn(queued::run(Arc::clone(&node), stopped));
-        let (told, stopped) = (Arc::clone(&node), reached(phase.subscribe(), Phase::Stopped));
+        listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped)));
+        listeners.spawn(backup.run(until(Phase::Stopped)));
+        listeners.spawn(queued::run(Arc::clone(&node), until(Phase::Draining)));
+        let (told, stopped) = (Arc::clone(&node), until(Phase::Stopped));
         listeners.spawn(repeat(ENDS_EVERY, stopped, move || warn_ends(&told)));
         if let Some(open) = health::open_to_others(node.config()) {
-            let stopped = reached(phase.subscribe(), Phase::Stopped);
+            let stopped = until(Phase::Stopped);
             listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
         }
         Ok(Self { node, api, agent, addresses, phase, listeners, membership, _calls: calls })

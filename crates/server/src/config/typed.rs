@@ -320,16 +320,7 @@ impl Config {
             link: super::Link::read(&read),
             hosting: super::Hosting::read(&read),
             upgrade: Upgrade { hold: read.flag("upgrade.hold"), binary_dir: read.file("upgrade.binary_dir") },
-            events: Events {
-                hubs: read.texts("events.hubs"),
-                retired: read.texts("events.retired"),
-                keep: u64::from(read.count("events.keep")),
-                posts_max: usize::try_from(read.count("events.posts_max")).unwrap_or(usize::MAX),
-                timeout: read.time("events.timeout"),
-                retry_for: read.time("events.retry_for"),
-                subscriptions: Vec::new(),
-                cluster_subscriptions: Vec::new(),
-            },
+            events: read_events(&read),
             work: Work {
                 activity_timeout: read.time("work.activity_timeout"),
                 item_bytes_max: read.size("work.item_bytes_max"),
@@ -439,6 +430,19 @@ fn read_node(read: &Read<'_>) -> Node {
         witness: read.flag("node.witness"),
         catch_up_bytes_max: read.bytes("node.catch_up_bytes_max"),
         witness_bytes_max: read.bytes("node.witness_bytes_max"),
+    }
+}
+
+fn read_events(read: &Read<'_>) -> Events {
+    Events {
+        hubs: read.texts("events.hubs"),
+        retired: read.texts("events.retired"),
+        keep: u64::from(read.count("events.keep")),
+        posts_max: usize::try_from(read.count("events.posts_max")).unwrap_or(usize::MAX),
+        timeout: read.time("events.timeout"),
+        retry_for: read.time("events.retry_for"),
+        subscriptions: Vec::new(),
+        cluster_subscriptions: Vec::new(),
     }
 }
 
