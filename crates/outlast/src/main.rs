@@ -11,6 +11,7 @@ mod endpoints;
 mod failed;
 mod node;
 mod output;
+mod shop;
 
 use std::process::ExitCode;
 

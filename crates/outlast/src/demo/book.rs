@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::verify::Findings;
+use crate::shop::verify::Findings;
 
 /// The shared record. Tasks can wait for a condition on it.
 #[derive(Debug, Default)]

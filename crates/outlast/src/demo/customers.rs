@@ -11,8 +11,8 @@ use outlast_sdk::{Client, Error, Instance, Step};
 
 use super::book::Book;
 use super::doors::Doors;
-use super::order::{self, Order};
-use super::verify::Outcome;
+use crate::shop::order::{self, Order};
+use crate::shop::verify::Outcome;
 
 /// How long one call may take before it is made again.
 const CALL_MAX: Duration = Duration::from_secs(5);

@@ -1,12 +1,11 @@
 //! The demo: a cluster of child processes, workers and clients in this process, and fault injection.
 //!
-//! - `order`: the sample orchestration and its side effects
 //! - `places`, `doors`: regions and client addresses
 //! - `cluster`, `child`, `leaders`: the servers, and which region owns the hub
 //! - `customers`, `trickle`, `book`: the clients and their record of orders
 //! - `faults`, `scene`: fault injection
 //! - `script`: the `--once` run; `keys`, `terminal`, `screen`, `story`: the interactive run
-//! - `verify`, `verdict`: checks and the result
+//! - `verdict`: the result
 //!
 //! It controls the servers only through the SDK, the HTTP API and signals.
 
@@ -18,7 +17,6 @@ mod doors;
 mod faults;
 mod keys;
 mod leaders;
-mod order;
 mod places;
 mod scene;
 mod screen;
@@ -27,7 +25,6 @@ mod story;
 mod terminal;
 mod trickle;
 mod verdict;
-mod verify;
 
 use std::io::{ErrorKind, IsTerminal};
 use std::os::unix::fs::DirBuilderExt as _;

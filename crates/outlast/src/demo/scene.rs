@@ -16,7 +16,7 @@ use super::customers::{Customer, Market};
 use super::doors::{Doors, Ports};
 use super::faults::{self, Fault, Hit};
 use super::leaders::{self, Leaders};
-use super::order;
+use crate::shop::order;
 use super::places::regions;
 use super::story::Story;
 use super::trickle::{Pace, trickle};

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::book::Book;
 use super::cluster::State;
 use super::leaders::Leaders;
-use super::order;
+use crate::shop::order;
 use super::places::{Place, delay, regions};
 use super::scene::Scene;
 use super::story::Story;

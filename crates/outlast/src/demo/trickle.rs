@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::customers::{Customer, Market};
-use super::order::Order;
+use crate::shop::order::Order;
 
 /// Orders that may be under way at a time.
 const UNDER_WAY_MAX: usize = 64;

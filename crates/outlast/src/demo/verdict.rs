@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::book::Outage;
-use super::verify::Findings;
+use crate::shop::verify::Findings;
 use crate::cli::Form;
 use crate::failed::Exit;
 

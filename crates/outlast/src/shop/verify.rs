@@ -8,7 +8,7 @@ use super::order::{Order, Receipt, charge};
 
 /// What has become of an order, as its customer knows it.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// The start was never acknowledged.
     NotAccepted(String),
     /// It was acknowledged, but did not end in time.
@@ -19,22 +19,22 @@ pub(super) enum Outcome {
 
 /// What was found over all orders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Findings {
-    pub(super) orders: usize,
-    pub(super) finished: usize,
+pub(crate) struct Findings {
+    pub(crate) orders: usize,
+    pub(crate) finished: usize,
     /// Acknowledged but not finished.
-    pub(super) lost: Vec<String>,
+    pub(crate) lost: Vec<String>,
     /// Never acknowledged.
-    pub(super) not_accepted: Vec<String>,
+    pub(crate) not_accepted: Vec<String>,
     /// Finished with a wrong result.
-    pub(super) wrong: Vec<String>,
+    pub(crate) wrong: Vec<String>,
     /// With more or fewer than one completed charge in history.
-    pub(super) charge_not_once: Vec<String>,
+    pub(crate) charge_not_once: Vec<String>,
 }
 
 impl Findings {
     /// Looks at one order.
-    pub(super) fn add(&mut self, order: &Order, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, order: &Order, outcome: &Outcome) {
         self.orders += 1;
         let id = order.id();
         match outcome {
@@ -54,7 +54,7 @@ impl Findings {
     }
 
     /// Looks at an order that had ended, when all faults are over.
-    pub(super) fn add_again(&mut self, order: &Order, found: Result<Option<Instance>, Error>) {
+    pub(crate) fn add_again(&mut self, order: &Order, found: Result<Option<Instance>, Error>) {
         let why = match found {
             Ok(Some(instance)) if instance.status.is_final() => return,
             Ok(Some(instance)) => format!("is {:?} again", instance.status),
@@ -66,7 +66,7 @@ impl Findings {
     }
 
     /// All violations.
-    pub(super) fn all(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &String> {
         self.lost.iter().chain(&self.not_accepted).chain(&self.wrong).chain(&self.charge_not_once)
     }
 }

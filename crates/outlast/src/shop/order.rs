@@ -11,7 +11,7 @@ use outlast_sdk::{ActivityContext, Context, Event, Failure, Retry, Worker, activ
 use serde::{Deserialize, Serialize};
 
 /// The event that the warehouse raises, with the name of who packed.
-pub(super) const PACKED: Event<String> = Event::new("packed");
+pub(crate) const PACKED: Event<String> = Event::new("packed");
 /// How long an ordinary order may wait for its packing.
 const PACK_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 /// How long an order waits that nobody will pack.
@@ -19,41 +19,41 @@ const PACK_PATIENCE_SHORT: Duration = Duration::from_millis(1500);
 
 /// What a customer orders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Order {
-    pub(super) number: u32,
-    pub(super) cents: u64,
-    pub(super) parcels: u32,
+pub(crate) struct Order {
+    pub(crate) number: u32,
+    pub(crate) cents: u64,
+    pub(crate) parcels: u32,
 }
 
 /// What a customer gets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Receipt {
-    pub(super) order: u32,
-    pub(super) reservation: String,
-    pub(super) payment: Payment,
-    pub(super) packed_by: String,
-    pub(super) parcels: Vec<String>,
-    pub(super) mail: String,
+pub(crate) struct Receipt {
+    pub(crate) order: u32,
+    pub(crate) reservation: String,
+    pub(crate) payment: Payment,
+    pub(crate) packed_by: String,
+    pub(crate) parcels: Vec<String>,
+    pub(crate) mail: String,
 }
 
 /// A charge that the bank has accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Payment {
-    pub(super) cents: u64,
-    pub(super) attempt: u32,
+pub(crate) struct Payment {
+    pub(crate) cents: u64,
+    pub(crate) attempt: u32,
 }
 
 impl Order {
-    pub(super) fn new(number: u32) -> Self {
+    pub(crate) fn new(number: u32) -> Self {
         Self { number, cents: 1_000 + u64::from(number) * 7, parcels: number % 3 + 1 }
     }
 
-    pub(super) fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         format!("order-{:04}", self.number)
     }
 
     /// How often the bank is busy before it takes the charge.
-    pub(super) fn charge_failures(&self) -> u32 {
+    pub(crate) fn charge_failures(&self) -> u32 {
         match self.number % 10 {
             3 => 1,
             6 => 2,
@@ -62,12 +62,12 @@ impl Order {
     }
 
     /// Whether the warehouse packs it; if not, a timer ends the wait.
-    pub(super) fn is_packed(&self) -> bool {
+    pub(crate) fn is_packed(&self) -> bool {
         self.number % 10 != 9
     }
 
     /// What must come out, whatever happens to the server.
-    pub(super) fn receipt(&self) -> Receipt {
+    pub(crate) fn receipt(&self) -> Receipt {
         let packed_by = if self.is_packed() { packer(self.number) } else { "nobody in time".to_owned() };
         Receipt {
             order: self.number,
@@ -81,7 +81,7 @@ impl Order {
 }
 
 /// Who packs the order, which is the data of the event.
-pub(super) fn packer(number: u32) -> String {
+pub(crate) fn packer(number: u32) -> String {
     ["ann", "bob", "cem"][usize::try_from(number % 3).unwrap_or(0)].to_owned()
 }
 
@@ -99,7 +99,7 @@ fn mail(number: u32) -> String {
 
 /// Why the bank does not take a charge.
 #[derive(Debug, thiserror::Error, Failure)]
-pub(super) enum Bank {
+pub(crate) enum Bank {
     #[error("the bank is busy: try again, this was attempt {attempt}")]
     Busy { attempt: u32 },
     #[error(transparent)]
@@ -108,7 +108,7 @@ pub(super) enum Bank {
 
 /// The orchestration. It can be stopped at any line, for any time, on any machine.
 #[orchestration(name = "fulfil-order")]
-pub(super) async fn fulfil(ctx: Context, order: Order) -> Result<Receipt, Failure> {
+pub(crate) async fn fulfil(ctx: Context, order: Order) -> Result<Receipt, Failure> {
     let reservation = ctx.call(reserve, &order).await?;
     let policy = Retry::new(5, Duration::from_millis(100)).delay_max(Duration::from_secs(1));
     let payment = ctx.call(charge, &order).retry(policy).await?;
@@ -137,7 +137,7 @@ async fn reserve(ctx: ActivityContext, order: Order) -> Result<String, Failure> 
 
 /// The activity that must not happen twice.
 #[activity(name = "charge-card")]
-pub(super) async fn charge(ctx: ActivityContext, order: Order) -> Result<Payment, Bank> {
+pub(crate) async fn charge(ctx: ActivityContext, order: Order) -> Result<Payment, Bank> {
     visit(&ctx).await;
     let attempt = ctx.attempt().unwrap_or(1);
     if attempt <= order.charge_failures() {
@@ -172,7 +172,7 @@ async fn visit(ctx: &ActivityContext) {
 
 /// The outside world: what was really done, however often it was asked for.
 #[derive(Debug, Default)]
-pub(super) struct World {
+pub(crate) struct World {
     /// Charges that the bank has booked, by idempotency key: asking twice with one key books once.
     booked: BTreeMap<String, u32>,
     /// How often activities were run with a key they had been run with before.
@@ -187,11 +187,11 @@ pub(super) struct World {
 struct Region(usize);
 
 /// The world, shared by all activities.
-pub(super) type Shared = Arc<Mutex<World>>;
+pub(crate) type Shared = Arc<Mutex<World>>;
 
 impl World {
     /// Orders that the bank has booked more than once.
-    pub(super) fn charged_twice(&self) -> usize {
+    pub(crate) fn charged_twice(&self) -> usize {
         let mut books: BTreeMap<u32, u32> = BTreeMap::new();
         for order in self.booked.values() {
             *books.entry(*order).or_default() += 1;
@@ -200,12 +200,12 @@ impl World {
     }
 
     /// How many orders a region has brought to their end.
-    pub(super) fn mailed_from(&self, region: usize) -> usize {
+    pub(crate) fn mailed_from(&self, region: usize) -> usize {
         self.mailed.values().filter(|from| **from == region).count()
     }
 
     /// How often a step was run again although it had run before.
-    pub(super) fn repeated(&self) -> u32 {
+    pub(crate) fn repeated(&self) -> u32 {
         self.repeated
     }
 
@@ -218,7 +218,7 @@ impl World {
 }
 
 /// A worker that knows the sample, in a region.
-pub(super) fn worker(address: &str, region: usize, world: &Shared) -> Worker {
+pub(crate) fn worker(address: &str, region: usize, world: &Shared) -> Worker {
     Worker::new(address)
         .activities_max(64)
         .resource(Arc::clone(world))
