@@ -27,6 +27,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 
+pub use self::pages::drills::drill_report;
+
 /// Largest form body. Forms are read before authentication, so the limit is small.
 pub const FORM_BYTES_MAX: usize = 256 << 10;
 

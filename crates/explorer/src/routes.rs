@@ -121,6 +121,8 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "task" => pages::restore::task(ctx, None).await?,
         "restore" => pages::restore::job(ctx).await?,
         "recovery" => pages::recovery::page(ctx).await?,
+        "drills" => pages::drills::list(ctx).await,
+        "drill" => pages::drills::show(ctx).await?,
         "audit" => pages::audit::log(ctx).await?,
         "approvals" => pages::audit::approvals(ctx).await?,
         "action" => actions::page(ctx)?,

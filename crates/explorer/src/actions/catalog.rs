@@ -421,6 +421,30 @@ pub(super) const ACTIONS: &[Action] = &[
         result: "upgrades",
         done: "Upgrade finalized",
     },
+    Action {
+        verb: "fault stop",
+        label: "Stop fault",
+        effect: "Ends the fault before it expires. Data that a recovery has discarded does not come back.",
+        is_destructive: false,
+        fields: &[field("id", "Fault", Target)],
+        call: |_, form| Ok(api::stop_fault(form.number("id")?).into()),
+        result: "drills",
+        done: "Fault stopped",
+    },
+    Action {
+        verb: "drill abort",
+        label: "Abort drill",
+        effect: "Ends the drill without a verdict, stops its faults and removes its scratch hub.",
+        is_destructive: false,
+        fields: &[field("id", "Drill", Target)],
+        call: |_, form| {
+            let update =
+                api::DrillUpdate { stage: "aborted by an operator".to_owned(), abort: true, report: None };
+            Ok(api::update_drill(form.number("id")?, &update).into())
+        },
+        result: "drill",
+        done: "Drill aborted",
+    },
 ];
 
 fn json(form: &Params, name: &str) -> Result<Option<Box<RawValue>>> {

@@ -5,6 +5,7 @@ pub(crate) mod backups;
 pub(crate) mod bulk;
 pub(crate) mod collections;
 pub(crate) mod download;
+pub(crate) mod drills;
 pub(crate) mod entities;
 mod exposure;
 mod filters;

@@ -107,6 +107,13 @@ const MENU: &[MenuItem] = &[
     },
     MenuItem {
         group: "",
+        label: "Drills and faults",
+        pages: &["drills", "drill"],
+        key: 'd',
+        icon: "M9 1L3 9h4.5L7 15l6-8H8.5z",
+    },
+    MenuItem {
+        group: "",
         label: "Approvals",
         pages: &["approvals"],
         key: 'p',
