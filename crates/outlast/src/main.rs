@@ -7,6 +7,7 @@ mod cli;
 mod client;
 mod commands;
 mod demo;
+mod drill;
 mod endpoints;
 mod failed;
 mod node;

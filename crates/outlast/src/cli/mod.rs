@@ -19,8 +19,9 @@ pub(crate) use self::keyword::{choice, variant};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
-    backup, cluster, completions, config, debug, demo, dev, doctor, entity, events, explain, health, hub,
-    instance, lease, link, man, node, partition, recovery, schedule, serve, service, status, upgrade,
+    backup, chaos, cluster, completions, config, debug, demo, dev, doctor, drill, entity, events, explain,
+    fault, health, hub, instance, lease, link, man, node, partition, recovery, schedule, serve, service,
+    status, upgrade,
 };
 
 /// Durable orchestrations that outlast machines, racks and regions.
@@ -167,6 +168,15 @@ pub(crate) enum Command {
     /// Diagnose quorum loss, and follow recoveries
     #[command(subcommand)]
     Recovery(recovery::Recovery),
+    /// Practise a disaster, and measure recovery time and loss
+    #[command(subcommand)]
+    Drill(drill::Drill),
+    /// Inject faults into nodes that allow it
+    #[command(subcommand)]
+    Fault(fault::Fault),
+    /// Inject random faults while watching health
+    #[command(subcommand)]
+    Chaos(chaos::Chaos),
     /// Create and revoke credentials
     #[command(subcommand)]
     Credential(credential::Credential),

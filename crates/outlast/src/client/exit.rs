@@ -8,7 +8,14 @@ use server::observe::codes;
 use crate::failed::Exit;
 
 pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
-    if [codes::CONFIRMATION_MISSING.id, codes::APPROVAL_MISSING.id].contains(&code) {
+    if [
+        codes::CONFIRMATION_MISSING.id,
+        codes::APPROVAL_MISSING.id,
+        codes::FAULT_UNSAFE.id,
+        codes::DRILL_REFUSED.id,
+    ]
+    .contains(&code)
+    {
         return Exit::RefusedForSafety;
     }
     match status {

@@ -95,6 +95,11 @@ impl Client {
         }
     }
 
+    /// The bearer token, for connections of the SDK.
+    pub(crate) fn token(&self) -> Option<&str> {
+        self.authorization.as_ref()?.to_str().ok()?.strip_prefix("Bearer ")
+    }
+
     /// For requests that themselves ask for a dry run: a lost response then means that nothing changed.
     pub(crate) fn dry_if(&self, is_dry_run: bool) -> Self {
         Self { is_dry_run, ..self.clone() }

@@ -23,6 +23,11 @@ impl Consent {
         self.yes
     }
 
+    /// For disruptive commands that lose no data: a script needs no `--yes`.
+    pub(crate) fn check_at_terminal(self, what: &str) -> Result<(), Failed> {
+        if std::io::stdin().is_terminal() { self.check(what) } else { Ok(()) }
+    }
+
     pub(crate) fn check(self, what: &str) -> Result<(), Failed> {
         if self.yes || (std::io::stdin().is_terminal() && asked(what)) {
             return Ok(());

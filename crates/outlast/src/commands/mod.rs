@@ -6,6 +6,7 @@ pub(crate) mod access;
 mod apply;
 pub(crate) mod backup;
 mod batch;
+pub(crate) mod chaos;
 pub(crate) mod cluster;
 mod cluster_recover;
 pub(crate) mod collections;
@@ -16,9 +17,11 @@ pub(crate) mod debug;
 pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod doctor;
+pub(crate) mod drill;
 pub(crate) mod entity;
 pub(crate) mod events;
 pub(crate) mod explain;
+pub(crate) mod fault;
 pub(crate) mod health;
 pub(crate) mod hub;
 pub(crate) mod instance;
@@ -65,6 +68,9 @@ pub(crate) fn run(cli: Cli) -> Result<Exit, Failed> {
         Command::Backup(backup) => ask(backup.run(global)),
         Command::Link(link) => ask(link.run(global)),
         Command::Recovery(recovery) => ask(recovery.run(global)),
+        Command::Fault(fault) => ask(fault.run(global)),
+        Command::Chaos(chaos) => ask_with_cleanup(chaos.run(global)),
+        Command::Drill(drill) => drill.run(global),
         Command::Lease(lease) => ask(lease.run(global)),
         Command::Node(node) => ask(node.run(global)),
         Command::Partition(partition) => ask(partition.run(global)),
@@ -105,12 +111,23 @@ fn hint_dry_run(dry_run: bool, global: &Global) {
     }
 }
 
+/// Runs a client command that handles Ctrl-C itself, with [`stop_requested`].
+fn ask_with_cleanup(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime
+        .map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?
+        .block_on(command)
+}
+
+async fn stop_requested() {
+    if tokio::signal::ctrl_c().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
 /// Runs a client command on a single-threaded runtime, handling Ctrl-C.
 fn ask(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime =
-        runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
-    runtime.block_on(async {
+    ask_with_cleanup(async {
         tokio::select! {
             biased;
             done = command => done,

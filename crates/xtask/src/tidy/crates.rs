@@ -24,7 +24,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "ingress",
         &["api", "archive", "control", "engine", "explorer", "platform", "proto", "server", "storage"],
     ),
-    ("outlast", &["api", "ingress", "platform", "sdk", "server"]),
+    ("outlast", &["api", "explorer", "ingress", "platform", "sdk", "server"]),
     (
         "sim",
         &["archive", "control", "engine", "platform", "proto", "replication", "sdk", "server", "storage"],

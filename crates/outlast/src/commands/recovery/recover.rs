@@ -49,6 +49,16 @@ struct Review {
 }
 
 impl Recover {
+    pub(crate) fn new(name: String, partitions: Vec<u32>, consent: Consent) -> Self {
+        Self {
+            name,
+            partitions,
+            dead: Vec::new(),
+            accept_single_copy: false,
+            review: Review { plan: None, dry_run: false, consent },
+        }
+    }
+
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { name, partitions, dead, accept_single_copy, review } = self;
         let mut request = api::RecoverRequest { partitions, dead, accept_single_copy, plan: review.plan };
