@@ -12,7 +12,7 @@ use crate::failed::{Exit, Failed};
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
     /// Run without interaction: kill the owner's workers, a node, a fault domain and the owner region in turn,
-    /// then fail back. Exits with 8 if a check fails
+    /// fail back, then restore a destroyed hub and recover a lost quorum. Exits with 8 if a check fails
     #[arg(long)]
     once: bool,
     /// Number of nodes: 9 or 3 across three regions, or 1

@@ -294,6 +294,8 @@ fn settings(proxy: &str) -> Vec<(&'static str, String)> {
         ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0"),
         ("OUTLAST_PEERS__LISTEN", "127.0.0.1:0"),
         ("OUTLAST_PEERS__PROXY", proxy),
+        ("OUTLAST_FAULTS__ENABLED", "true"),
+        ("OUTLAST_BACKUP__INTERVAL", "500ms"),
         // All of them share this machine.
         ("OUTLAST_RUNNER__THREADS", "1"),
         ("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB"),

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use api::DrillKind;
 use tokio::sync::watch;
 
 use super::Plan;
@@ -20,7 +21,7 @@ use crate::failed::Failed;
 
 /// Orders a second.
 const RATE: u32 = 10;
-pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over   b restore   q verdict   ? help";
+pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over   b restore\n  d destroy a hub   u lose a quorum   q verdict   ? help";
 const MORE_HELP: &[&str] = &[
     "k   kill the node that leads the most partitions; it stays down until you press b",
     "f   isolate a fault domain and kill its node, as in a power failure",
@@ -29,6 +30,8 @@ const MORE_HELP: &[&str] = &[
     "h   hand the hub over to the next region, whose worker continues the orders",
     "b   heal the network and restart all nodes; the hub returns to a region that lost it",
     "    the cluster tolerates failures in one region at a time: each partition has a replica in every region",
+    "d   destroy a second task hub, and restore it from its backup",
+    "u   destroy most replicas of a second task hub, and recover it from the last one",
     "●   up    ◌ starting    ⊘ isolated    ✗ killed",
 ];
 
@@ -45,9 +48,9 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
             None
         }
     };
-    let played = listen(&mut scene).await;
+    let played = listen(&mut scene, dir).await;
     let verdict = match played {
-        Ok(()) => scene.end().await,
+        Ok(()) => scene.end(&[], dir).await,
         Err(failed) => Err(failed),
     };
     stop.send_replace(true);
@@ -59,7 +62,7 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
     verdict
 }
 
-async fn listen(scene: &mut Scene) -> Result<(), Failed> {
+async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
     scene.story.tell("starting");
     let mut keys = pressed_keys();
     scene.begin(Pace { rate: RATE, at_least: 0 }).await?;
@@ -68,6 +71,7 @@ async fn listen(scene: &mut Scene) -> Result<(), Failed> {
             Some(Wish::Strike(fault)) => drop(scene.strike(fault).await?),
             Some(Wish::HandOver) => scene.hand_over().await,
             Some(Wish::BringBack) => scene.bring_back().await?,
+            Some(Wish::Drill(kind)) => Box::pin(scene.drill(kind, dir)).await?,
             Some(Wish::Verdict) => break,
             Some(Wish::Help) => MORE_HELP.iter().for_each(|line| scene.story.explain(line)),
             None => {}
@@ -82,6 +86,7 @@ enum Wish {
     Strike(Fault),
     HandOver,
     BringBack,
+    Drill(DrillKind),
     Verdict,
     Help,
 }
@@ -94,6 +99,8 @@ fn wish(key: char) -> Option<Wish> {
         'c' => Some(Wish::Strike(Fault::Cut)),
         'h' => Some(Wish::HandOver),
         'b' => Some(Wish::BringBack),
+        'd' => Some(Wish::Drill(DrillKind::Restore)),
+        'u' => Some(Wish::Drill(DrillKind::QuorumLoss)),
         'q' => Some(Wish::Verdict),
         '?' => Some(Wish::Help),
         _ => None,
@@ -106,7 +113,11 @@ mod tests {
 
     #[test]
     fn keys_do_what_the_help_says_and_others_nothing() {
-        let offered: Vec<_> = HELP.trim().split("   ").map(|offer| offer.split_once(' ').unwrap()).collect();
+        let offered: Vec<_> = HELP
+            .lines()
+            .flat_map(|line| line.trim().split("   "))
+            .map(|offer| offer.split_once(' ').unwrap())
+            .collect();
         let wishes: Vec<_> =
             offered.iter().map(|(key, what)| (*what, wish(key.parse().unwrap()).unwrap())).collect();
         assert_eq!(
@@ -118,6 +129,8 @@ mod tests {
                 ("isolate", Wish::Strike(Fault::Cut)),
                 ("hand over", Wish::HandOver),
                 ("restore", Wish::BringBack),
+                ("destroy a hub", Wish::Drill(DrillKind::Restore)),
+                ("lose a quorum", Wish::Drill(DrillKind::QuorumLoss)),
                 ("verdict", Wish::Verdict),
                 ("help", Wish::Help),
             ]

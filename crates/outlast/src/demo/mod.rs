@@ -3,7 +3,7 @@
 //! - `places`, `doors`: regions and client addresses
 //! - `cluster`, `child`, `leaders`: the servers, and which region owns the hub
 //! - `customers`, `trickle`, `book`: the clients and their record of orders
-//! - `faults`, `scene`: fault injection
+//! - `faults`, `scene`: fault injection; `drills`: the disasters that need a recovery
 //! - `script`: the `--once` run; `keys`, `terminal`, `screen`, `story`: the interactive run
 //! - `verdict`: the result
 //!
@@ -14,6 +14,7 @@ mod child;
 mod cluster;
 mod customers;
 mod doors;
+mod drills;
 mod faults;
 mod keys;
 mod leaders;

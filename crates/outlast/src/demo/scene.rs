@@ -14,14 +14,15 @@ use super::book::{Book, Outage};
 use super::cluster::{Cluster, State};
 use super::customers::{Customer, Market};
 use super::doors::{Doors, Ports};
+use super::drills::Drilled;
 use super::faults::{self, Fault, Hit};
 use super::leaders::{self, Leaders};
-use crate::shop::order;
 use super::places::regions;
 use super::story::Story;
 use super::trickle::{Pace, trickle};
 use super::verdict::{Homecomings, Verdict};
 use crate::failed::{Exit, Failed};
+use crate::shop::order;
 
 /// Number of orders that the final check reads concurrently.
 const LOOKED_AT_ONCE: usize = 64;
@@ -35,6 +36,7 @@ pub(super) struct Scene {
     pub(super) book: Arc<Book>,
     pub(super) story: Arc<Story>,
     pub(super) world: order::Shared,
+    pub(super) drilled: Vec<Drilled>,
     /// The failed region that owned the hub.
     home: Option<String>,
     /// Failbacks in progress. Each yields whether it succeeded.
@@ -70,6 +72,7 @@ impl Scene {
             book,
             story,
             world: order::Shared::default(),
+            drilled: Vec::new(),
             home: None,
             homecoming: JoinSet::new(),
             came: Homecomings::default(),
@@ -218,8 +221,8 @@ impl Scene {
         }
     }
 
-    /// Brings everything back, waits for all orders, and judges.
-    pub(super) async fn end(mut self) -> Result<Verdict, Failed> {
+    /// Brings everything back, waits for all orders, runs these drills, and judges.
+    pub(super) async fn end(mut self, drills: &[api::DrillKind], dir: &Path) -> Result<Verdict, Failed> {
         self.bring_back().await?;
         let homecomings = self.come_home().await;
         self.enough.send_replace(true);
@@ -229,9 +232,12 @@ impl Scene {
         while let Some(ended) = self.orders.join_next().await {
             ended.map_err(|error| Failed::local(format!("a demo client failed: {error}")))?;
         }
-        let took = self.story.took();
         self.look_at_all_again().await;
         self.others.shutdown().await;
+        for kind in drills {
+            Box::pin(self.drill(*kind, dir)).await?;
+        }
+        let took = self.story.took();
         self.cluster.end().await?;
         let world = self.world.lock().unwrap_or_else(PoisonError::into_inner);
         Ok(self.book.read(|page| Verdict {
@@ -240,6 +246,7 @@ impl Scene {
             repeated: world.repeated(),
             outages: page.outages.clone(),
             homecomings,
+            drills: self.drilled.clone(),
             took,
         }))
     }

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use super::book::Book;
 use super::cluster::State;
 use super::leaders::Leaders;
-use crate::shop::order;
 use super::places::{Place, delay, regions};
 use super::scene::Scene;
 use super::story::Story;
+use crate::shop::order;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Lines of the story that are shown.
@@ -55,7 +55,7 @@ impl Screen {
             let is_last = *stop.borrow();
             let mut lines = self.picture();
             if !is_last {
-                lines.push(super::keys::HELP.to_owned());
+                lines.extend(super::keys::HELP.lines().map(str::to_owned));
             }
             draw(&lines, height);
             height = lines.len();

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::DrillKind;
 use tokio::time::timeout;
 
 use super::Plan;
@@ -51,7 +52,9 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
         scene.come_home().await;
         wanted = scene.book.read(|page| page.findings.finished) + step;
     }
-    scene.end().await
+    let drills: &[DrillKind] =
+        if plan.nodes == 1 { &[DrillKind::Restore] } else { &[DrillKind::Restore, DrillKind::QuorumLoss] };
+    scene.end(drills, dir).await
 }
 
 #[cfg(test)]

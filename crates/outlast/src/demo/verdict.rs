@@ -7,9 +7,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::book::Outage;
-use crate::shop::verify::Findings;
+use super::drills::Drilled;
 use crate::cli::Form;
 use crate::failed::Exit;
+use crate::shop::verify::Findings;
 
 /// How long anybody may have to wait for an answer after a fault.
 const OUTAGE_MAX: Duration = Duration::from_secs(15);
@@ -25,6 +26,7 @@ pub(super) struct Verdict {
     pub(super) repeated: u32,
     pub(super) outages: Vec<Outage>,
     pub(super) homecomings: Homecomings,
+    pub(super) drills: Vec<Drilled>,
     pub(super) took: Duration,
 }
 
@@ -47,6 +49,18 @@ struct Mark {
     number: Value,
     /// `None` for a measurement without a target.
     passed: Option<bool>,
+}
+
+fn recovered((name, report): &Drilled) -> Mark {
+    let rto = report.as_ref().and_then(|it| it.checks.first()).cloned().unwrap_or_default();
+    Mark {
+        name: (*name).to_owned(),
+        label: (*name).to_owned(),
+        target: format!("≤ {}", rto.target.replace(".00", "")),
+        measured: rto.measured,
+        number: report.as_ref().and_then(|it| it.rto_ms).into(),
+        passed: Some(report.as_ref().is_some_and(|it| it.verdict == api::DrillVerdict::Pass)),
+    }
 }
 
 impl Verdict {
@@ -104,6 +118,7 @@ impl Verdict {
                 passed: Some(away == 0),
             });
         }
+        marks.extend(self.drills.iter().map(recovered));
         marks.push(Mark {
             name: "activities run again".to_owned(),
             label: "activities redelivered".to_owned(),
@@ -211,6 +226,7 @@ mod tests {
             repeated: 3,
             outages: vec![outage("west-1 killed", 410), outage("region west lost", 3_380)],
             homecomings: Homecomings { home: 1, away: 0 },
+            drills: Vec::new(),
             took: Duration::from_millis(12_300),
         }
     }
