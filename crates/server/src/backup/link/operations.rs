@@ -240,7 +240,33 @@ impl BackupService {
 
     /// What a failover would lose now. Changes nothing.
     pub async fn plan_failover(&self, hub: &str) -> Result<FailoverPlan, BackupError> {
-        Box::pin(self.failover_plan(&self.current_link(hub).await?)).await
+        Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await
+    }
+
+    /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
+    async fn link_for_failover(&self, hub: &str) -> Result<Link, BackupError> {
+        let mut link = self.current_link(hub).await?;
+        let (bucket, record) = (self.bucket(&link.row.url)?, &mut link.record);
+        if record.state() == State::FailingOver {
+            return Ok(link);
+        }
+        for id in bucket.archive_ids().await? {
+            let (archive, it) = match bucket.open(&id).await {
+                Err(Error::Corrupt { .. } | Error::Newer(_)) => continue,
+                opened => opened?,
+            };
+            let highest = it.lineage.max(it.recovered_lineage);
+            let is_newer =
+                id != record.archive && (highest > record.highest_lineage || record.founding().is_some());
+            if is_newer && it.hub.name == hub && record.is_owned_by(&it.cluster, it.lineage) {
+                match Timeline::load(&archive).await?.cut(None).await {
+                    Ok(_) => (record.archive, record.highest_lineage) = (id, highest),
+                    Err(why @ (Error::Unavailable(_) | Error::Denied(_))) => return Err(why.into()),
+                    Err(_) => {}
+                }
+            }
+        }
+        Ok(link)
     }
 
     async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, BackupError> {
@@ -301,7 +327,7 @@ impl BackupService {
         request: &FailoverRequest,
         by: &str,
     ) -> Result<HubLink, BackupError> {
-        let link = self.current_link(hub).await?;
+        let link = Box::pin(self.link_for_failover(hub)).await?;
         let plan = Box::pin(self.failover_plan(&link)).await?;
         if plan.plan != request.plan {
             return Err(refused(format!(
