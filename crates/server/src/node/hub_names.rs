@@ -12,7 +12,9 @@ impl Node {
     /// rule it out. Authorize the caller for the returned name.
     pub async fn respell_hub(&self, name: &str) -> Result<Option<String>, Unavailable> {
         if !self.has_only_other_spelling_open(name) {
-            return Ok(None);
+            // A standby has no hub open, and would create one under the other spelling.
+            let is_open = self.open_hub_named(name).is_some();
+            return if is_open { Ok(None) } else { Box::pin(self.respell_linked(name)).await };
         }
         let mut hubs = Box::pin(self.unless_older(self.hubs())).await?;
         hubs.retain(|hub| hub.name == name || hub.deleted.is_none() && hub.name.eq_ignore_ascii_case(name));

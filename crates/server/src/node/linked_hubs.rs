@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Hub, HubError, Node};
 use crate::partition::link_gate::LinkGate;
+use crate::partition::messages::Unavailable;
 
 /// How long a caller waits for the first read of the ownership record after a start or a promotion.
 const FIRST_READ_WAIT: Duration = Duration::from_secs(2);
@@ -42,6 +43,18 @@ impl Node {
             Some(link) => HubError::Standby(link.hub, link.observed.owner_address),
             None => HubError::NotFound(name.to_owned()),
         }
+    }
+
+    /// The linked hub whose name differs from `name` only in case, unless a hub or link has exactly that name.
+    pub(super) async fn respell_linked(&self, name: &str) -> Result<Option<String>, Unavailable> {
+        if self.is_one_of_several() && self.known.borrow().charter.backup_generation == 0 {
+            return Ok(None);
+        }
+        let mut links = self.backups().await?.links;
+        links.retain(|link| link.hub.eq_ignore_ascii_case(name));
+        let [only] = &links[..] else { return Ok(None) };
+        let is_exact = only.hub == name || self.hubs().await?.iter().any(|hub| hub.name == name);
+        Ok((!is_exact).then(|| only.hub.clone()))
     }
 
     /// Whether this node accepts writes for a hub, judged without a request to any other.

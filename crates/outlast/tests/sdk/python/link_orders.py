@@ -19,7 +19,8 @@ import grpc
 from backup_orders import counter, order, print_label, ship, totals
 from durabletask import client, worker
 
-METADATA = [("taskhub", "orders")]
+# A standby must recognise another spelling of the name, as the owner does.
+METADATA = [("taskhub", "Orders")]
 RETRY_SECONDS = 0.1
 Client = client.TaskHubGrpcClient
 
