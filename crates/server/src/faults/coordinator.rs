@@ -195,6 +195,9 @@ async fn check_quorums(
     if request.force || request.kind.breaks_quorum() || plan.impaired.is_empty() || layout.nodes.len() == 1 {
         return Ok(());
     }
+    if node.upgrades().await?.iter().any(|it| it.is_active()) {
+        return Err(not_now("an upgrade is running, and may stop another node at any time".to_owned()));
+    }
     let (mut sets, at) = (node.voter_sets(layout).await, now(node));
     if let (FaultKind::PauseReplica, Some(hub)) = (request.kind, &request.hub) {
         sets.retain(|it| it.group.starts_with(&format!("partition {hub}/")));

@@ -218,3 +218,59 @@ impl Cluster<'_> {
         format!("{:.500}", names.join(", "))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use engine::id::{HubId, PartitionId};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Planned on n1, while n3 leads partition 0.
+    fn effects(request: &Value) -> Result<Vec<(u64, FaultEffect)>, String> {
+        let (request, mut layout) = (
+            serde_json::from_str::<NewFault>(&request.to_string()).unwrap(),
+            crate::testing::layout::layout(),
+        );
+        layout.leaders.insert((HubId(1), PartitionId(0)), NodeId(3));
+        validate(&request)?;
+        let plan =
+            Cluster { layout: &layout, me: NodeId(1), leases: &[], hosts: BTreeSet::new() }.plan(&request)?;
+        Ok(plan.effects.into_iter().map(|(node, effect)| (node.0, effect)).collect())
+    }
+
+    #[test]
+    fn the_contacted_nodes_side_enforces_a_cut() {
+        let cut = |node: &str| effects(&json!({ "kind": "cut-links", "nodes": [node] })).unwrap();
+        assert_eq!(cut("n1"), [(1, FaultEffect::Sever(vec![2, 3]))]);
+        assert_eq!(cut("n3"), [1, 2].map(|node| (node, FaultEffect::Sever(vec![3]))));
+    }
+
+    #[test]
+    fn a_lost_majority_includes_the_leader_and_only_data_loss_discards_it() {
+        for (kind, is_lost) in [("quorum-loss", false), ("partial-data-loss", true)] {
+            let planned = effects(&json!({ "kind": kind, "hub": "orders", "partition": 0 })).unwrap();
+            assert_eq!(
+                planned,
+                [1, 3].map(|node| (node, FaultEffect::Pause { hub: 1, partitions: vec![0], is_lost }))
+            );
+        }
+    }
+
+    #[test]
+    fn a_request_that_does_not_fit_is_refused_with_the_reason() {
+        for (request, reason) in [
+            (json!({ "kind": "restart-node", "nodes": ["n2"], "hub": "orders" }), "does not take --hub"),
+            (json!({ "kind": "cut-links", "nodes": ["n2"], "seconds": 0 }), "from 1s to 1h"),
+            (json!({ "kind": "cut-links", "nodes": ["n2"], "peers": ["n2"] }), "both sides"),
+            (json!({ "kind": "quorum-loss", "hub": "orders", "partition": 2 }), "0 to 1"),
+            (
+                json!({ "kind": "pause-replica", "hub": "orders", "partition": 1, "nodes": ["n2"] }),
+                "no replica on n2",
+            ),
+            (json!({ "kind": "block-archive", "hub": "orders" }), "no backup"),
+        ] {
+            assert!(effects(&request).unwrap_err().contains(reason), "{request}");
+        }
+    }
+}
