@@ -6,6 +6,7 @@
 
 mod catalog;
 mod collections;
+mod drills;
 mod edges;
 mod editions;
 mod entities;

@@ -20,6 +20,7 @@ mod crash;
 mod demo;
 mod deploy;
 mod dialects;
+mod drills;
 mod entities;
 mod explorer;
 mod guides;
