@@ -228,3 +228,9 @@ groups:
         annotations:
           summary: "The backup of task hub {{ $labels.hub }} failed verification, or another cluster uses it"
           next: "outlast explain {{ $labels.code }}"
+      - alert: OutlastDrillOverdue
+        expr: max by (kind) (outlast_drill_due_timestamp_seconds) < time() or max by (kind) (outlast_drill_failed) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.kind }} drill is overdue, or its last run failed"
+          next: "outlast drill list"

@@ -209,3 +209,23 @@ tests:
             exp_annotations:
               summary: The backup of task hub orders failed verification, or another cluster uses it
               next: outlast explain OL-6015
+  - name: one drill becomes overdue and another fails
+    interval: 1m
+    input_series:
+      - series: outlast_drill_due_timestamp_seconds{kind="restore"}
+        values: 120x4
+      - series: outlast_drill_failed{kind="node-loss"}
+        values: 0 0 1 1
+    alert_rule_test:
+      - { eval_time: 1m, alertname: OutlastDrillOverdue }
+      - eval_time: 3m
+        alertname: OutlastDrillOverdue
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: restore }
+            exp_annotations:
+              summary: The restore drill is overdue, or its last run failed
+              next: outlast drill list
+          - exp_labels: { severity: warning, kind: node-loss }
+            exp_annotations:
+              summary: The node-loss drill is overdue, or its last run failed
+              next: outlast drill list
