@@ -27,7 +27,7 @@ operations! {
 pub struct Credential {
     /// Name of the credential.
     pub name: String,
-    /// Authentication method: `token` or `certificate`.
+    /// Authentication method: `token`, `certificate` or `oidc`.
     pub proof: String,
     /// Granted roles.
     pub roles: Vec<String>,

@@ -18,6 +18,7 @@ mod params;
 mod routes;
 mod session;
 mod shell;
+mod single_sign_on;
 mod timeline;
 mod view;
 
@@ -35,6 +36,9 @@ pub const FORM_BYTES_MAX: usize = 256 << 10;
 /// A response that is being produced.
 pub type PendingResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send + 'a>>;
 
+/// A value from the OIDC provider, or the reason why there is none.
+pub type PendingText<'a> = Pin<Box<dyn Future<Output = Result<String, String>> + Send + 'a>>;
+
 /// The services of the node that serves the explorer.
 pub trait Host: Send + Sync {
     /// Calls the admin API as if the request had arrived on the browser's connection.
@@ -43,6 +47,12 @@ pub trait Host: Send + Sync {
     fn now(&self) -> Duration;
     /// A new random ID.
     fn fresh_id(&self) -> String;
+    /// Whether users can sign in through an OIDC provider.
+    fn offers_single_sign_on(&self) -> bool;
+    /// The provider's sign-in page, for this OAuth state and PKCE verifier.
+    fn authorization_url<'a>(&'a self, state: &'a str, verifier: &'a str) -> PendingText<'a>;
+    /// Exchanges an authorization code for a bearer token.
+    fn redeem_code<'a>(&'a self, code: &'a str, verifier: &'a str) -> PendingText<'a>;
 }
 
 /// Answers a request for `/ui/…`. Its body is `None` if it was too large or did not arrive.

@@ -9,7 +9,7 @@ use crate::client::{Client, Result, invalid, not_found, problem};
 use crate::context::Context;
 use crate::params::Params;
 use crate::view::{Page, frame};
-use crate::{FORM_BYTES_MAX, Host, actions, assets, pages, session};
+use crate::{FORM_BYTES_MAX, Host, actions, assets, pages, session, single_sign_on};
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
@@ -53,7 +53,13 @@ pub(crate) async fn respond(host: &dyn Host, request: Request<Option<Bytes>>) ->
         Err(problem) => return anonymous(Page::failed(&problem).into()),
     };
     match name {
-        "sign-in" if is_post => return anonymous(session::sign_in(host, &params).await),
+        "sign-in" if is_post => {
+            return anonymous(session::sign_in(host, params.get("token"), params.get("next")).await);
+        }
+        "sso" => return anonymous(Box::pin(single_sign_on::start(host, &params)).await),
+        "sso-callback" => {
+            return anonymous(Box::pin(single_sign_on::finish(host, &params, request.headers())).await);
+        }
         "sign-out" if is_post => return anonymous(session::sign_out()),
         "sign-in" | "sign-out" => return anonymous(Reply::Redirect("./".to_owned())),
         _ => {}
@@ -61,9 +67,10 @@ pub(crate) async fn respond(host: &dyn Host, request: Request<Option<Bytes>>) ->
     let client = Client { host, authorization: session::authorization(request.headers()) };
     let ctx = match client.call(api::show_session()).await {
         Ok(session) => Context::new(client, session, &params),
-        Err(problem) if problem.status == 401 => {
+        // While the OIDC provider is down, a local token still works.
+        Err(problem) if problem.status == 401 || problem.code == "OL-2130" => {
             let refusal = client.authorization.is_some().then_some(&*problem);
-            return anonymous(session::page(&params.url(name), refusal).into());
+            return anonymous(session::page(host, &params.url(name), refusal).into());
         }
         Err(problem) => return anonymous(Page::failed(&problem).into()),
     };

@@ -8,14 +8,16 @@ use http::{HeaderMap, HeaderValue, header};
 use maud::html;
 
 use crate::Host;
-use crate::client::Client;
-use crate::params::Params;
+use crate::client::{Client, invalid};
+use crate::params::{Params, url};
 use crate::routes::Reply;
 use crate::view::{self, Page};
 
 const COOKIE: &str = "__Secure-outlast-token";
 /// Listeners that authenticate always use TLS. `Lax` lets links from other sites open; GET changes nothing.
-const ATTRIBUTES: &str = "HttpOnly; Secure; SameSite=Lax";
+pub(crate) const ATTRIBUTES: &str = "HttpOnly; Secure; SameSite=Lax";
+/// Browsers silently drop a cookie of more than 4,096 bytes.
+const TOKEN_BYTES_MAX: usize = 4_000;
 
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Another application's cookie on the same host need not be ASCII.
@@ -33,14 +35,19 @@ fn bearer(token: &str) -> HeaderValue {
     HeaderValue::try_from(format!("Bearer {token}")).unwrap_or(HeaderValue::from_static("Bearer"))
 }
 
-pub(crate) async fn sign_in(host: &dyn Host, form: &Params) -> Reply {
+pub(crate) async fn sign_in(host: &dyn Host, token: &str, next: &str) -> Reply {
     // Encoding leaves a real token unchanged, and keeps other text from adding cookie attributes.
-    let token = api::percent_encode(form.get("token").trim());
+    let token = api::percent_encode(token.trim());
+    if token.len() > TOKEN_BYTES_MAX {
+        let detail =
+            format!("the token exceeds {TOKEN_BYTES_MAX} bytes; have its provider send fewer claims");
+        return page(host, next, Some(&*invalid(detail))).into();
+    }
     let client = Client { host, authorization: Some(bearer(&token)) };
     if let Err(problem) = client.call(api::show_session()).await {
-        return page(form.get("next"), Some(&problem)).into();
+        return page(host, next, Some(&problem)).into();
     }
-    let (page, query) = form.get("next").split_once('?').unwrap_or((form.get("next"), ""));
+    let (page, query) = next.split_once('?').unwrap_or((next, ""));
     let to = Params::parse(query.as_bytes()).url(page);
     Reply::SetCookie { cookie: format!("{COOKIE}={token}; {ATTRIBUTES}"), to }
 }
@@ -50,9 +57,13 @@ pub(crate) fn sign_out() -> Reply {
 }
 
 /// The sign-in form, which continues to `next`.
-pub(crate) fn page(next: &str, refusal: Option<&ProblemBody>) -> Page {
+pub(crate) fn page(host: &dyn Host, next: &str, refusal: Option<&ProblemBody>) -> Page {
     let body = html! {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }
+        @if host.offers_single_sign_on() {
+            // A link, because the content security policy keeps a form from redirecting to the provider.
+            p { a.button.accent href=(url("sso", &[("next", next)])) { "Use single sign-on" } }
+        }
         form.stack method="post" action="./sign-in" {
             input type="hidden" name="next" value=(next);
             label {

@@ -20,6 +20,7 @@ pub mod lists;
 pub mod node;
 pub mod observe;
 pub mod offline;
+pub mod oidc;
 pub mod otlp;
 pub mod partition;
 pub mod peers;

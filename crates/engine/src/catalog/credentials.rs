@@ -88,6 +88,9 @@ pub struct CredentialView {
     /// The app of the holder's workers. Never empty, and shared between credentials only if set
     /// explicitly.
     pub app: String,
+    /// For an OIDC token, each role with the hub that it is limited to, if any. `roles` and `hubs` are then their
+    /// unions. Empty for other credentials.
+    pub oidc_grants: Vec<(Role, Option<String>)>,
 }
 
 fn is_allowed(command: &CreateCredential) -> bool {

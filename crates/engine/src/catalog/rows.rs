@@ -330,6 +330,7 @@ impl CredentialRow {
             hubs: self.hubs,
             created: self.created.into(),
             expires: self.expires.map(Into::into),
+            oidc_grants: Vec::new(),
         }
     }
 }

@@ -121,10 +121,19 @@ impl ClientConnection {
             self.porter.access.catch_up().await;
             found = self.look(headers);
         }
+        if let (Err(AuthError::Oidc(why)), Some(provider)) = (&found, self.porter.access.oidc.get())
+            && why.needs_keys()
+        {
+            provider.refresh_keys().await;
+            found = self.look(headers);
+        }
         if found.is_ok() {
             *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
-        if matches!(found, Err(AuthError::Missing | AuthError::Unknown | AuthError::Expired)) {
+        if matches!(
+            found,
+            Err(AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_))
+        ) {
             let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
             tokio::time::sleep(wait).await;
         }

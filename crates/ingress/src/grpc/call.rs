@@ -99,12 +99,13 @@ impl Call {
     /// Resolves to an error status when the caller loses access. Used by long-lived calls.
     pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
         let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
+        let is_jwt = matches!(&principal, Principal::Known(known) if !known.oidc_grants.is_empty());
         async move {
             match (visitor, principal) {
                 (Some(visitor), Principal::Known(known)) => Box::pin(visitor.porter.until_over(&known)).await,
                 _ => std::future::pending().await,
             }
-            status::unproved(AuthError::Unknown)
+            status::unproved(if is_jwt { AuthError::Expired } else { AuthError::Unknown })
         }
     }
 

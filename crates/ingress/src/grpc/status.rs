@@ -11,6 +11,7 @@ use server::node::HubError;
 use server::node::access::barred;
 use server::node::credentials::AuthError;
 use server::observe::codes;
+use server::oidc::TokenError;
 use server::partition::messages::Unavailable;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -38,7 +39,8 @@ pub(super) fn invalid(kind: &codes::Code, told: impl Into<String>) -> Status {
 pub(super) fn unproved(why: AuthError) -> Status {
     let (kind, code) = match why {
         AuthError::NotReady => (&codes::NOT_READY, Code::Unavailable),
-        AuthError::Missing | AuthError::Unknown | AuthError::Expired => {
+        AuthError::Oidc(TokenError::ProviderUnavailable) => (&codes::OIDC_UNAVAILABLE, Code::Unavailable),
+        AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_) => {
             (&codes::NOT_AUTHENTICATED, Code::Unauthenticated)
         }
     };

@@ -236,7 +236,14 @@ pub(super) fn credential(view: &CredentialView) -> Credential {
     let has = |role: &Role| view.roles.contains(role);
     Credential {
         name: view.name.clone(),
-        proof: if view.secret_hash.is_empty() { "certificate" } else { "token" }.to_owned(),
+        proof: if !view.oidc_grants.is_empty() {
+            "oidc"
+        } else if view.secret_hash.is_empty() {
+            "certificate"
+        } else {
+            "token"
+        }
+        .to_owned(),
         roles: ROLES.into_iter().filter(has).map(|role| role_name(role).to_owned()).collect(),
         hubs: view.hubs.clone(),
         app: view.app.clone(),

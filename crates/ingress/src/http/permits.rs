@@ -6,9 +6,10 @@
 use std::sync::{Arc, LazyLock};
 
 use axum::extract::{MatchedPath, Request};
-use server::auth::{Action, Denied, Principal, Resource, authorize};
+use server::auth::{Action, Denied, Principal, Resource, authorize, grants};
 use server::node::credentials::AuthError;
 use server::observe::codes;
+use server::oidc::TokenError;
 
 use self::Need::{Authenticated, Hub, HubOr, Node, Nothing, Somewhere};
 use super::extract::path_values;
@@ -70,7 +71,10 @@ pub(super) async fn admit(
 pub(super) fn auth_problem(why: AuthError) -> Problem {
     let code = match why {
         AuthError::NotReady => &codes::NOT_READY,
-        AuthError::Missing | AuthError::Unknown | AuthError::Expired => &codes::NOT_AUTHENTICATED,
+        AuthError::Oidc(TokenError::ProviderUnavailable) => &codes::OIDC_UNAVAILABLE,
+        AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_) => {
+            &codes::NOT_AUTHENTICATED
+        }
     };
     Problem::new(code, why.to_string())
 }
@@ -84,7 +88,10 @@ pub(crate) fn permit(caller: &Principal, need: Need, hub: &str) -> Result<(), De
         HubOr(one, other) => permit(caller, Hub(one), hub).or_else(|_| permit(caller, Hub(other), hub)),
         Somewhere(action) => match caller {
             Principal::Known(credential) => {
-                let some = credential.hubs.first().map_or("", String::as_str);
+                let granted = credential.oidc_grants.iter().find(|(role, _)| grants(*role).contains(&action));
+                let some = granted
+                    .map_or(credential.hubs.first(), |(_, hub)| hub.as_ref())
+                    .map_or("", String::as_str);
                 authorize(caller, action, Resource::Hub(some))
             }
             Principal::Local | Principal::Node(_) => authorize(caller, action, Resource::Node),

@@ -117,6 +117,7 @@ impl IntoResponse for Problem {
 /// HTTP status by error code. Unlisted codes give 500.
 const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::HUB_NOT_FOUND, StatusCode::NOT_FOUND),
+    (&codes::OIDC_UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::HUB_DELETED, StatusCode::GONE),
     (&codes::HUB_NAME_INVALID, StatusCode::UNPROCESSABLE_ENTITY),
     (&codes::HUB_EXISTS, StatusCode::CONFLICT),

@@ -49,6 +49,10 @@ impl NodeApi {
         };
         warnings.extend(unknown_hubs(&self.config, &views));
         warnings.extend(removed(node));
+        let oidc_failure = self.access().oidc.get().and_then(server::oidc::Provider::failure);
+        warnings.extend(oidc_failure.map(|why| {
+            warning(&codes::OIDC_UNAVAILABLE, format!("cannot fetch the OIDC provider's keys: {why}"))
+        }));
         warnings.extend(in_doubt(node));
         warnings.extend(clock_wrong(node));
         warnings.extend(of_queue(node.queued()));

@@ -15,6 +15,7 @@ use axum::routing::get;
 use http::{HeaderValue, header};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
+use server::oidc::Provider;
 
 use super::{App, Backend, guard};
 use crate::auth::ClientConnection;
@@ -53,6 +54,13 @@ async fn serve(State(host): State<InProcessHost>, request: Request) -> Response 
     explorer::respond(&host, Request::from_parts(head, form.ok().and_then(Result::ok))).await.map(Body::from)
 }
 
+impl InProcessHost {
+    fn oidc(&self) -> Result<&Provider, &'static str> {
+        let provider = self.connection.as_ref().and_then(|it| it.porter.access.oidc.get());
+        provider.ok_or("OIDC is not configured for this address")
+    }
+}
+
 impl explorer::Host for InProcessHost {
     fn send(&self, mut request: Request<String>) -> explorer::PendingResponse<'_> {
         // The guard has already checked the browser's `Host`.
@@ -75,5 +83,17 @@ impl explorer::Host for InProcessHost {
 
     fn fresh_id(&self) -> String {
         self.backend.fresh_id()
+    }
+
+    fn offers_single_sign_on(&self) -> bool {
+        self.oidc().is_ok_and(Provider::offers_sign_in)
+    }
+
+    fn authorization_url<'a>(&'a self, state: &'a str, verifier: &'a str) -> explorer::PendingText<'a> {
+        Box::pin(async move { self.oidc()?.authorization_url(state, verifier).await })
+    }
+
+    fn redeem_code<'a>(&'a self, code: &'a str, verifier: &'a str) -> explorer::PendingText<'a> {
+        Box::pin(async move { self.oidc()?.redeem(code, verifier).await })
     }
 }

@@ -245,6 +245,9 @@ impl Authenticators {
         let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
         let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
         let certificates = certificates.transpose().map_err(Error::Tls)?.map(Arc::new);
+        if let Some(provider) = server::oidc::Provider::new(&config.oidc, &platform.disk) {
+            access.oidc.get_or_init(|| provider);
+        }
         let failures = Arc::default();
         let guarded = certificates.map(|certificates| {
             [Protocol::Grpc, Protocol::Http].map(|protocol| {
@@ -278,6 +281,15 @@ impl Authenticators {
             certificates.reload();
             metrics.certificates.ends(Certificate::Clients, certificates.ends());
         }));
+        let (access, stopped) = (Arc::clone(&porter.access), reached(phase.subscribe(), Phase::Stopped));
+        tasks.spawn(async move {
+            let Some(provider) = access.oidc.get() else { return stopped.await };
+            tokio::select! {
+                biased;
+                () = stopped => {}
+                () = provider.follow_keys() => {}
+            }
+        });
         let (node, stopped) = (Arc::clone(node), reached(phase.subscribe(), Phase::Stopped));
         tasks.spawn(async move { porter.access.follow(&node, stopped).await });
     }

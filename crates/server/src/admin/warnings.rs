@@ -347,6 +347,7 @@ mod tests {
             created: day(0),
             expires: Some(day(days)),
             app: "shop".to_owned(),
+            oidc_grants: Vec::new(),
         };
         assert_eq!(ending(&made_for(90), day(75)), None);
         let told = ending(&made_for(90), day(80)).expect("it is soon");

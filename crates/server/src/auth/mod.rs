@@ -136,6 +136,15 @@ pub fn authorize(principal: &Principal, action: Action, resource: Resource<'_>) 
     let is_allowed = match principal {
         Principal::Local => action != Action::Relay,
         Principal::Node(_) => action == Action::Relay,
+        Principal::Known(credential) if !credential.oidc_grants.is_empty() => {
+            let target = match resource {
+                Resource::Node => None,
+                Resource::Hub(hub) | Resource::Instance(hub, _) => Some(hub),
+            };
+            let mut held =
+                credential.oidc_grants.iter().filter(|(_, hub)| hub.is_none() || hub.as_deref() == target);
+            held.any(|(role, _)| grants(*role).contains(&action))
+        }
         Principal::Known(credential) => {
             is_within(credential, resource)
                 && credential.roles.iter().any(|role| grants(*role).contains(&action))

@@ -160,7 +160,7 @@ pub(super) fn definition(view: &HubView, leases: &[Lease]) -> CreateHub {
 }
 
 fn credential(view: CredentialView) -> CreateCredential {
-    let CredentialView { name, secret_hash, roles, hubs, expires, app, created: _ } = view;
+    let CredentialView { name, secret_hash, roles, hubs, expires, app, created: _, oidc_grants: _ } = view;
     let roles = roles.into_iter().map(Into::into).collect();
     CreateCredential { name, secret_hash, roles, hubs, expires: expires.map(Into::into), app }
 }

@@ -55,6 +55,8 @@ pub struct Config {
     pub hubs: Hubs,
     /// `[log]`
     pub log: Log,
+    /// `[oidc]`
+    pub oidc: super::Oidc,
     /// `[tracing]`
     pub tracing: super::Tracing,
     /// `[runner]`
@@ -312,6 +314,7 @@ impl Config {
             placement: read_placement(&read),
             hubs: Hubs::read(&read),
             log: read_log(&read),
+            oidc: super::Oidc::read(&read),
             tracing: super::Tracing::read(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
@@ -384,7 +387,12 @@ impl Config {
                 detail: "tls.certificate: a certificate needs its private key, tls.key".to_owned(),
             });
         }
-        let complaints = [self.location.complaint(), self.tracing.complaint(), self.bootstrap.complaint()];
+        let complaints = [
+            self.location.complaint(),
+            self.tracing.complaint(),
+            self.bootstrap.complaint(),
+            self.oidc.complaint(self.tls.as_ref()),
+        ];
         for (key, detail) in complaints.into_iter().flatten() {
             problems.push(Problem {
                 code: &codes::CONFIG_VALUE,

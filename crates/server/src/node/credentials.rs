@@ -19,6 +19,7 @@ use webpki::EndEntityCert;
 
 use crate::node::Node;
 use crate::node::cluster::OnDisk;
+use crate::oidc::{Provider, TokenError};
 use crate::partition::messages::Unavailable;
 
 /// Makes tokens recognisable to people and secret scanners.
@@ -48,6 +49,9 @@ pub enum AuthError {
     /// The credential has expired.
     #[error("the credential has expired")]
     Expired,
+    /// An OIDC token was not accepted.
+    #[error(transparent)]
+    Oidc(TokenError),
 }
 
 /// The hash that is stored instead of the token.
@@ -70,6 +74,8 @@ pub struct Access {
     settled: watch::Sender<u64>,
     /// The node's clock, so that credentials expire in cluster time.
     pub clock: OnceLock<Arc<dyn Clock>>,
+    /// Set at startup if OIDC is configured.
+    pub oidc: OnceLock<Provider>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -207,6 +213,10 @@ impl Access {
 
     /// Looks up a token's credential, comparing the full hash in constant time.
     pub fn by_token(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, AuthError> {
+        // Local tokens contain no dot.
+        if let Some(provider) = self.oidc.get().filter(|_| token.contains('.')) {
+            return provider.authenticate(token, now).map_err(AuthError::Oidc);
+        }
         let hash = blake3::hash(token.as_bytes());
         if let Some(local) = self.local.borrow().iter().find(|it| hash == *it.secret_hash.as_ref()) {
             return Ok(Arc::clone(local));
@@ -234,6 +244,10 @@ impl Access {
 
     /// Waits until `credential` is revoked or replaced.
     pub async fn until_revoked(&self, credential: &CredentialView) {
+        if !credential.oidc_grants.is_empty() {
+            // A JWT can only expire.
+            return std::future::pending().await;
+        }
         drop(self.local.subscribe().wait_for(|local| local.iter().all(|it| **it != *credential)).await);
         let is_gone = |known: &Option<Arc<Credentials>>| {
             known.as_ref().is_some_and(|known| {
@@ -280,6 +294,7 @@ mod tests {
             hubs: Vec::new(),
             expires: None,
             created: Timestamp::ZERO,
+            oidc_grants: Vec::new(),
         };
         let (access, (answer, late)) = (Access::default(), oneshot::channel());
         let before = access.learn_from(async { Ok(late.await.expect("it is answered")) }, |_, _| {});

@@ -74,7 +74,7 @@ pub fn merge_credentials(
                 changes.push(format!("revocation of credential {:?}", row.name));
             }
         }
-        for CredentialView { name, secret_hash, roles, hubs, created, expires, app } in newer().cloned() {
+        for CredentialView { name, secret_hash, roles, hubs, created, expires, app, .. } in newer().cloned() {
             changes.push(format!("credential {name:?}"));
             let (roles, expires) = (roles.into_iter().map(Into::into).collect(), expires.map(Into::into));
             let row = CredentialRow { name, secret_hash, roles, hubs, created: created.into(), expires, app };

@@ -140,6 +140,7 @@ fn issue_credential(agent: &Agent, service: &str, definition: &Definition) -> (S
         created: timestamp(agent.node.clock().wall()),
         expires: None,
         app: if definition.app.is_empty() { service.to_owned() } else { definition.app.clone() },
+        oidc_grants: Vec::new(),
     });
     (token, credential)
 }

@@ -358,4 +358,9 @@ super::codes! { REQUEST_CODES
         "A client's request changed nothing. A workflow has failed, and no action of its last turn was executed."
         "Remove the option that the message names. Apps whose workers connect to the same task hub can call each other's activities and workflows by name, without an app id."
     }
+    Error OIDC_UNAVAILABLE "OL-2130" "signing keys of the OIDC provider are unavailable" {
+        "The node could not fetch the discovery document or the keys of `oidc.issuer`. Its log and `outlast status` give the cause."
+        "Tokens signed with a key that the node has fetched since it started still work, and so do local credentials. Other tokens are refused. The node keeps retrying."
+        "Check the provider and `oidc.issuer`. For a private CA, set `SSL_CERT_FILE`. Meanwhile, use a token from `outlast credential create`."
+    }
 }

@@ -82,6 +82,7 @@ impl WireCredential {
             hubs: self.hubs,
             created: self.created.into(),
             expires: time(self.expires),
+            oidc_grants: Vec::new(),
         })
     }
 }

@@ -286,6 +286,7 @@ fn credential() -> CredentialView {
         created: at(1),
         expires: Some(at(2)),
         app: "shop".to_owned(),
+        oidc_grants: Vec::new(),
     }
 }
 

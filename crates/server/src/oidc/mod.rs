@@ -1,0 +1,166 @@
+//! Authentication with the JWTs of an OpenID Connect provider.
+//!
+//! Each node caches the provider's keys in memory and verifies tokens locally. Only a token that no cached key
+//! verifies waits for the provider. Nothing is replicated, so none of this needs a quorum.
+
+mod claims;
+mod client;
+mod crypto;
+mod keys;
+mod sign_in;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::CredentialView;
+use engine::time::Timestamp;
+use http::Request;
+use platform::Disk;
+use tokio::sync::{Notify, watch};
+
+use self::client::Client;
+use self::keys::KeySet;
+use crate::config::Oidc;
+use crate::observe::codes;
+
+/// Bounds how long a withdrawn key is still trusted.
+const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
+const RETRY_EVERY: Duration = Duration::from_secs(15);
+/// Minimum pause between fetches, since any caller can present an unknown key.
+const REFRESH_PAUSE: Duration = Duration::from_secs(2);
+/// How long such a caller waits for the next fetch.
+const REFRESH_WAIT: Duration = Duration::from_secs(5);
+const CACHED_TOKENS_MAX: usize = 4_096;
+
+/// Why a JWT was not accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum TokenError {
+    #[error("the token is malformed, unsigned, or not signed with RSA, ECDSA or Ed25519")]
+    Malformed,
+    #[error("the token's signature matches no key of the OIDC provider")]
+    Signature,
+    #[error("the token's issuer is not oidc.issuer")]
+    Issuer,
+    #[error("the token's audience is not in oidc.audience")]
+    Audience,
+    #[error("the token lacks iss, aud, exp or the claim named by oidc.name_claim")]
+    MissingClaim,
+    #[error("the token has expired")]
+    Expired,
+    #[error("the token is not valid yet; check the clocks")]
+    NotYetValid,
+    #[error("the token has no role: no value of its oidc.role_claims is mapped by oidc.roles")]
+    NoRole,
+    #[error("the token cannot be checked, because the OIDC provider's keys are unavailable")]
+    ProviderUnavailable,
+}
+
+impl TokenError {
+    /// Whether newer keys might verify the token.
+    pub fn needs_keys(self) -> bool {
+        matches!(self, Self::Signature | Self::ProviderUnavailable)
+    }
+}
+
+/// The result of the latest fetch.
+#[derive(Debug, Default)]
+struct State {
+    /// After a failure, the keys from before it.
+    keys: Arc<KeySet>,
+    failure: Option<String>,
+    /// By token hash. Saves a signature check on each call, and is dropped with the keys that verified it.
+    verified: Mutex<BTreeMap<[u8; 32], Arc<CredentialView>>>,
+}
+
+/// The provider named by `oidc.issuer`.
+#[derive(Debug)]
+pub struct Provider {
+    config: Oidc,
+    client: Client,
+    disk: Arc<dyn Disk>,
+    state: watch::Sender<Arc<State>>,
+    refresh: Notify,
+}
+
+impl Provider {
+    /// `None` if OIDC is not configured. There are no keys until [`Self::follow_keys`] runs.
+    pub fn new(config: &Oidc, disk: &Arc<dyn Disk>) -> Option<Self> {
+        let state =
+            State { failure: Some("the first request is in progress".to_owned()), ..State::default() };
+        Some(Self {
+            client: Client::new(config.issuer.as_deref()?),
+            config: config.clone(),
+            disk: Arc::clone(disk),
+            state: watch::Sender::new(Arc::new(state)),
+            refresh: Notify::new(),
+        })
+    }
+
+    fn state(&self) -> Arc<State> {
+        Arc::clone(&self.state.borrow())
+    }
+
+    /// Why the keys could not be fetched, if the latest attempt failed.
+    pub fn failure(&self) -> Option<String> {
+        self.state().failure.clone()
+    }
+
+    /// Verifies a token with the cached keys.
+    pub fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, TokenError> {
+        let (state, hash) = (self.state(), *blake3::hash(token.as_bytes()).as_bytes());
+        let verified = || state.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let unexpired = |credential: Arc<CredentialView>| {
+            if credential.expires > Some(now) { Ok(credential) } else { Err(TokenError::Expired) }
+        };
+        if let Some(credential) = verified().get(&hash) {
+            return unexpired(Arc::clone(credential));
+        }
+        let claims = match state.keys.verify(token, &self.config) {
+            Err(TokenError::Signature) if state.failure.is_some() => {
+                return Err(TokenError::ProviderUnavailable);
+            }
+            result => result?,
+        };
+        let credential = unexpired(Arc::new(claims::credential(&claims, &self.config, now)?))?;
+        let mut verified = verified();
+        if verified.len() >= CACHED_TOKENS_MAX {
+            verified.clear();
+        }
+        verified.insert(hash, Arc::clone(&credential));
+        Ok(credential)
+    }
+
+    /// Requests a fetch and waits briefly for its result.
+    pub async fn refresh_keys(&self) {
+        let mut state = self.state.subscribe();
+        self.refresh.notify_one();
+        drop(tokio::time::timeout(REFRESH_WAIT, state.changed()).await);
+    }
+
+    /// Keeps the keys current until cancelled.
+    pub async fn follow_keys(&self) {
+        loop {
+            let (keys, failure) = match self.fetch_keys().await {
+                Ok(keys) => (Arc::new(keys), None),
+                Err(why) => (Arc::clone(&self.state().keys), Some(why)),
+            };
+            if failure.is_some() && failure != self.failure() {
+                let (code, why) = (codes::OIDC_UNAVAILABLE.id, failure.as_deref());
+                tracing::warn!(code, why, "failed to fetch the OIDC provider's keys");
+            }
+            let interval = if failure.is_some() { RETRY_EVERY } else { REFRESH_EVERY };
+            self.state.send_replace(Arc::new(State { keys, failure, verified: Mutex::default() }));
+            tokio::time::sleep(REFRESH_PAUSE).await;
+            drop(tokio::time::timeout(interval, self.refresh.notified()).await);
+        }
+    }
+
+    async fn fetch_keys(&self) -> Result<KeySet, String> {
+        let url = self.client.endpoint("jwks_uri").await?;
+        let jwks = self.client.send(Request::get(url.as_str()), String::new()).await?;
+        KeySet::parse(&jwks).ok_or_else(|| format!("{url}: not a JSON Web Key Set"))
+    }
+}
