@@ -210,6 +210,13 @@ groups:
         annotations:
           summary: "Task hub {{ $labels.hub }} failed over to this cluster and may have lost writes"
           next: "outlast link receipt {{ $labels.hub }}"
+      - alert: OutlastUpgradePaused
+        expr: max(outlast_upgrade_state{state="paused"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A rolling upgrade is paused and waits for an operator"
+          next: "outlast upgrade status; outlast explain OL-8035"
       - alert: OutlastBackupRpoHigh
         expr: max by (hub) (outlast_backup_rpo_seconds) > 300
         labels: { severity: warning }

@@ -25,6 +25,9 @@
 //! | LeaseFollowsItsModel     | `steps`        |
 //! | NoNeedlessFailover       | `following`    |
 //! | LeaseFollowsWorkers      | `following`    |
+//! | UpgradeKeepsQuorum       | `rolling_upgrade` |
+//! | RollbackUntilFinalized   | `rolling_upgrade` |
+//! | UpgradeEnds              | `rolling_upgrade` |
 //! | GrantedWhenRaised        | `grants`       |
 //! | VotersStay               | `grants`       |
 //! | ServesWhileGranted       | `serving`      |

@@ -175,6 +175,20 @@ tests:
             exp_annotations:
               summary: Task hub orders failed over to this cluster and may have lost writes
               next: outlast link receipt orders
+  - name: an upgrade stays paused
+    interval: 1m
+    input_series:
+      - series: outlast_upgrade_state{state="paused"}
+        values: 1x20
+    alert_rule_test:
+      - { eval_time: 10m, alertname: OutlastUpgradePaused }
+      - eval_time: 16m
+        alertname: OutlastUpgradePaused
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: A rolling upgrade is paused and waits for an operator
+              next: outlast upgrade status; outlast explain OL-8035
   - name: a backup store fails until there is a gap, and verification fails
     interval: 1m
     input_series:
