@@ -5,6 +5,8 @@
 //! holds. With this order, the leader never counts on a node that is about to stop.
 
 mod operator;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -310,6 +310,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
             };
             machine.see(health::reports).into_iter().map(told).collect()
         }
+        "upgrade" => crate::upgrades::run(machine, &words),
         "edition" => format!("{}\n", machine.see(charter).edition()),
         "charters" => {
             let it = machine.see(charter);
@@ -393,7 +394,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 25] = [
+pub(crate) const TRANSCRIPTS: [&str; 26] = [
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -419,6 +420,7 @@ pub(crate) const TRANSCRIPTS: [&str; 25] = [
     "replication-twice.txt",
     "lease-site-gone.txt",
     "lease-undelete.txt",
+    "upgrades.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

@@ -32,4 +32,5 @@ mod search;
 #[cfg(feature = "mutants")]
 mod seeded_bugs;
 mod support;
+mod upgrades;
 mod words;

@@ -35,6 +35,7 @@ mod program;
 mod python;
 mod recovery;
 mod released;
+mod rolling;
 mod rust;
 mod samples;
 mod scenarios;

@@ -3,7 +3,7 @@
 //! `cargo xtask upgrade` runs it. `OUTLAST_BIN` is the *older* binary, which creates the cluster and serves as the CLI;
 //! `OUTLAST_NEWER` is built from this tree.
 
-mod work;
+pub(crate) mod work;
 
 use std::collections::BTreeMap;
 use std::path::Path;

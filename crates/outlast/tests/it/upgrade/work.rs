@@ -74,7 +74,7 @@ async fn order(ctx: Context, note: String) -> Result<(u32, String), Failure> {
 }
 
 /// The workload that runs during an upgrade.
-pub(super) struct Work {
+pub(crate) struct Work {
     workers: Vec<Running>,
     clients: Vec<Client>,
     /// Ids and notes of the orders that were acknowledged.
@@ -85,7 +85,7 @@ pub(super) struct Work {
 
 impl Work {
     /// Connects to the nodes at these addresses.
-    pub(super) fn at(addresses: &[String]) -> Self {
+    pub(crate) fn at(addresses: &[String]) -> Self {
         let runtime = Runtime::new().expect("a runtime can be made");
         let (mut workers, mut clients) = (Vec::<Running>::new(), Vec::new());
         runtime.block_on(async {
@@ -107,7 +107,7 @@ impl Work {
     }
 
     /// Begins more orders, and does not wait for them.
-    pub(super) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         let first = self.orders.len();
         for number in first..first + ORDERS {
             let id = format!("order-{number}");
@@ -142,7 +142,7 @@ impl Work {
     }
 
     /// Pays all orders: each ends once, with what it was given, and has been at the till twice.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         for (number, (id, _)) in self.orders.iter().enumerate() {
             self.ask(number, async |client| client.raise(id, PAID, 100_u32).await);
         }

@@ -1,0 +1,92 @@
+//! `service upgrade`.
+
+use serde_json::Value;
+
+use super::{ends_as, eventually, poll, start, words};
+use crate::cluster::Cluster;
+use crate::program::python;
+use crate::scratch::Scratch;
+use crate::server::{NOT_PASSED, Server, Settings};
+use crate::until::{until, until_it_is};
+
+const HOSTING: Settings =
+    &[("OUTLAST_HOSTING__ENABLED", "true"), ("OUTLAST_HOSTING__ALLOW_SAME_USER", "true")];
+
+/// Waits until three instances are ready on a version, and returns their process ids in node order.
+fn all_ready(server: &Server, version: u32) -> Vec<Value> {
+    let instances = |service: &Value| service["instances"].as_array().cloned().unwrap_or_default();
+    let service = poll(server, "service show app", |service| {
+        instances(service).iter().filter(|it| it["state"] == "ready" && it["version"] == version).count() == 3
+    });
+    instances(&service).iter().map(|it| it["pid"].clone()).collect()
+}
+
+#[test]
+fn a_broken_service_rolls_back_after_one_domain_and_a_good_one_survives_a_leader_kill() {
+    let mut cluster = Cluster::of_three_with(HOSTING);
+    let server = cluster.nodes[0].server();
+    let succeeds = |line| server.outlast(&words(line)).ended().success();
+    until_it_is(
+        || succeeds("service create app --instances -1 -- sleep 1000") || succeeds("service show app"),
+        |exists| *exists,
+    );
+    let before = all_ready(server, 1);
+    eventually(server, "service upgrade nothing", 4, "OL-8001");
+    eventually(server, "service upgrade app --observe soon", 2, "OL-2023");
+    eventually(server, "upgrade pause", 4, "OL-8033");
+
+    start(server, 1, "service upgrade app --no-wait -- /no/such/program");
+    let failure = ends_as(server, 1, "rolled_back");
+    assert!(failure.contains("on n1: version 2 failed") && failure.contains("/no/such/program"), "{failure}");
+    let after = all_ready(server, 1);
+    assert!(after[0] != before[0] && after[1..] == before[1..], "only n1 restarts: {before:?}, {after:?}");
+    let metric = r#"outlast_upgrade_state{state="rolled_back"} 1"#.to_owned();
+    until_it_is(|| server.metrics().contains(&metric), |found| *found);
+
+    start(server, 2, "service upgrade app --no-wait --observe 2s -- sleep 2000");
+    eventually(server, "upgrade pause --service app", 0, "paused");
+    eventually(server, "service upgrade app -- true", 1, "OL-8030");
+    eventually(server, "cluster upgrade --external", 1, "OL-8030");
+    let page = until_it_is(|| server.get("/ui/upgrades"), |page| page.contains("Upgrade 2 of service app"));
+    assert!(page.contains("Resume") && page.contains("/no/such/program"), "{page}");
+    eventually(server, "upgrade resume --no-wait", 0, "upgrading");
+    // The catalog leader logs each stage.
+    let is_step = |line: &str| line.contains("upgrade 2 of") && line.contains("Observe");
+    let leader = until(|| {
+        let leader = cluster.nodes.iter_mut().position(|node| node.log().lines().any(is_step));
+        leader.ok_or_else(|| "no domain is being observed".to_owned())
+    });
+    cluster.kill(leader);
+    cluster.start_again(leader);
+    let server = cluster.nodes[0].server();
+    ends_as(server, 2, "completed");
+    all_ready(server, 3);
+    eventually(server, "upgrade rollback", 0, "rolled_back");
+    all_ready(server, 1);
+}
+
+#[test]
+fn a_worker_that_fails_or_retires_orchestrations_is_rolled_back() {
+    let scratch = Scratch::new();
+    let server = &Server::start_with(&scratch.join("data"), HOSTING);
+    server.ask(&words("instance start waits --id open"));
+    let worker = python("upgraded_worker.py");
+    let mut create = words("service create app --instances 1 --env RELEASE=first --");
+    create.extend(
+        [worker.get_program()].into_iter().chain(worker.get_args()).map(|it| it.to_str().expect("UTF-8")),
+    );
+    server.ask(&create);
+    poll(server, "instance show open", |it| it["status"] == "running");
+
+    let retire = words("service upgrade app --env RELEASE=retiring --observe 1h --unhealthy-timeout 3s");
+    let error = server.outlast(&retire).failed_with(NOT_PASSED);
+    assert!(error.contains("orchestration waits is still in use"), "{error}");
+
+    start(server, 2, "service upgrade app --no-wait --env RELEASE=failing --observe 1h");
+    poll(server, "upgrade status 2", |it| it["nodes"][0]["state"] == "observing");
+    server.ask(&words("instance start greet"));
+    let failure = ends_as(server, 2, "rolled_back");
+    assert!(failure.contains("1 orchestration instances failed"), "{failure}");
+    server.ask(&words("instance start greet --id after"));
+    assert_eq!(poll(server, "instance show after", |it| it["status"] == "completed")["output"], "first");
+}
