@@ -16,6 +16,7 @@ mod backup;
 mod broken_disk;
 mod cluster;
 mod control;
+mod conventions;
 mod crash;
 mod demo;
 mod deploy;
