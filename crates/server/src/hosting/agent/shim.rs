@@ -49,13 +49,13 @@ pub(super) enum Exit {
     ShimLost,
 }
 
-/// This binary in shim mode, in a new process group and without the node's environment.
+/// This binary in shim mode, without the node's environment.
 pub(super) fn command() -> io::Result<Command> {
     // This path still works after an upgrade has replaced the file.
     let binary =
         if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
     let mut command = Command::new(binary);
-    command.arg0("outlast").arg(ARGUMENT).env_clear().process_group(0);
+    command.arg0("outlast").arg(ARGUMENT).env_clear();
     Ok(command)
 }
 
@@ -66,7 +66,13 @@ pub fn main(arguments: &[OsString]) -> ExitCode {
         let _best_effort = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
         if shim.to_str() == Some(std::os::unix::process::parent_id().to_string().as_str()) {
             let error = Command::new(program).args(arguments).exec();
-            drop(writeln!(io::stderr(), "cannot run {program:?}: {error}"));
+            // An unreadable directory in PATH turns "not found" into "permission denied".
+            let hint = if program.to_string_lossy().contains('/') {
+                ""
+            } else {
+                "; check that it is in the node's PATH, or give its path"
+            };
+            drop(writeln!(io::stderr(), "cannot run {program:?}: {error}{hint}"));
         }
         return ExitCode::from(CANNOT_RUN);
     }
@@ -77,6 +83,8 @@ pub fn main(arguments: &[OsString]) -> ExitCode {
 }
 
 async fn supervise() -> io::Result<String> {
+    // The service must neither receive the Ctrl-C of the node's terminal nor be able to open that terminal.
+    rustix::process::setsid()?;
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     let launch: Launch = serde_json::from_str(&line)?;
@@ -121,7 +129,7 @@ fn watch_pipe() -> io::Result<(oneshot::Receiver<()>, oneshot::Receiver<()>)> {
 fn spawn(launch: &Launch) -> io::Result<Pid> {
     let mut command = command()?;
     command.arg(std::process::id().to_string()).args(&launch.command).envs(&launch.environment);
-    command.current_dir(&launch.directory).stdin(Stdio::null()).stdout(io::stderr());
+    command.current_dir(&launch.directory).stdin(Stdio::null()).stdout(io::stderr()).process_group(0);
     if let Some((user, group)) = launch.user {
         command.uid(user).gid(group);
     }
