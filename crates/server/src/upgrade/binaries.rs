@@ -75,6 +75,7 @@ impl Binaries {
     /// `running` is the hash of this process's binary, if the launcher has passed it.
     pub fn new(config: &Config, running: Option<String>) -> Self {
         let (dir, source_dir) = (config.node.data_dir.join("upgrade"), config.upgrade.binary_dir.clone());
+        let running = running.or_else(|| stored_hash(&dir));
         Self { dir, source_dir, running: OnceCell::new_with(running) }
     }
 
@@ -175,6 +176,12 @@ impl Binaries {
         // The data directory may be mounted `noexec`, which must not be discovered after the node has stopped.
         check_runs(&self.path(running)).await
     }
+}
+
+/// The hash of this process's binary, if it is a verified copy in `dir`. Hashing it again would prolong a restart.
+fn stored_hash(dir: &Path) -> Option<String> {
+    let (dir, own) = (fs::canonicalize(dir).ok()?, std::env::current_exe().ok()?);
+    own.parent()?.strip_prefix(dir).ok()?.to_str().filter(|name| is_hash(name)).map(str::to_owned)
 }
 
 /// On Linux this stays valid after a package manager has replaced the file.

@@ -36,7 +36,11 @@ impl Next {
             (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout)
                 .then(|| step.detail.clone())
         };
-        let step = follow_job(client, || api::next_upgrade_step(&query), waiting, global).await?;
+        // A wrong address fails at once. Only a later outage is waited out.
+        let mut step = client.send(api::next_upgrade_step(&query)).await?;
+        if waiting(&step).is_some() {
+            step = follow_job(client, || api::next_upgrade_step(&query), waiting, global).await?;
+        }
         output::show(&step, FIELDS, global)?;
         let code = match step.action {
             UpgradeStepKind::Wait => &codes::UPGRADE_UNSAFE,

@@ -101,6 +101,7 @@ impl UpgradeCluster {
         if let Some(binary) = binary.as_ref().filter(|_| !rollout.dry_run) {
             consent.check(&format!("restart every node with {binary}"))?;
         }
+        global.hint("checking the binaries and the health of every node");
         let policy = api::UpgradePolicy { allow_downtime: Some(allow_downtime), ..rollout.policy() };
         let body = api::ClusterUpgradeRequest {
             binary,
