@@ -67,7 +67,8 @@ pub struct CollectionItemQuery {
     /// Dictionaries only: a key prefix.
     pub prefix: Option<String>,
     /// Queues only: the number of items to skip at the head.
-    pub skip: Option<u32>,
+    #[param(maximum = 65535)]
+    pub skip: Option<u16>,
     /// Page size, from 1 to 1000. Defaults to 100. A page also ends after about 1 MiB.
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<usize>,

@@ -93,9 +93,10 @@ pub(super) fn hub(error: &HubError) -> Status {
         HubError::NotDeleted(_) => (&codes::HUB_NOT_DELETED, Code::FailedPrecondition),
         HubError::InvalidName(_) => (&codes::HUB_NAME_INVALID, Code::InvalidArgument),
         HubError::InvalidPartitions(_) => (&codes::PARAMETER_INVALID, Code::InvalidArgument),
-        HubError::NotPlaced(..) | HubError::Unplaceable(..) | HubError::Descriptors(..) => {
-            (&codes::HUB_NOT_PLACEABLE, Code::FailedPrecondition)
-        }
+        HubError::NotPlaced(..)
+        | HubError::Unplaceable(..)
+        | HubError::Descriptors(..)
+        | HubError::VolatileMemory(..) => (&codes::HUB_NOT_PLACEABLE, Code::FailedPrecondition),
         HubError::Barred(refusal) => (barred(*refusal), Code::FailedPrecondition),
         HubError::Unavailable(error) => return unavailable(error),
         HubError::Open(..) if error.lacks_room() => return unavailable(&Unavailable::DiskFull),

@@ -43,9 +43,10 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         HubError::NotDeleted(_) => &codes::HUB_NOT_DELETED,
         HubError::InvalidName(_) => &codes::HUB_NAME_INVALID,
         HubError::InvalidPartitions(_) => &codes::BODY_INVALID,
-        HubError::NotPlaced(..) | HubError::Unplaceable(..) | HubError::Descriptors(..) => {
-            &codes::HUB_NOT_PLACEABLE
-        }
+        HubError::NotPlaced(..)
+        | HubError::Unplaceable(..)
+        | HubError::Descriptors(..)
+        | HubError::VolatileMemory(..) => &codes::HUB_NOT_PLACEABLE,
         HubError::Barred(refusal) => barred(*refusal),
         HubError::Unavailable(inner) => return unavailable(inner.clone()),
         HubError::Open(..) if error.lacks_room() => &codes::DISK_FULL,

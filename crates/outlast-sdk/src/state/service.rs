@@ -92,6 +92,7 @@ impl Store {
     pub async fn serve(&self, service: &impl StatefulService, shutdown: impl Future) -> Result<(), Error> {
         let mut shutdown = std::pin::pin!(shutdown);
         let partitions = tokio::select! {
+            biased;
             count = self.partitions() => count?,
             _ = &mut shutdown => return Ok(()),
         };
@@ -99,6 +100,7 @@ impl Store {
         let candidate = |number| Candidate { store: self, holder: &holder, number };
         let campaigns: Vec<_> = (0..partitions).map(|number| candidate(number).campaign(service)).collect();
         let result = tokio::select! {
+            biased;
             failed = try_join_all(campaigns) => failed.map(drop),
             _ = &mut shutdown => Ok(()),
         };

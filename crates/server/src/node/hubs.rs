@@ -89,6 +89,9 @@ pub enum HubError {
     /// This node could not open a file for each of its replicas.
     #[error("this node would hold {0} replicas, but its file descriptor limit allows {1}")]
     Descriptors(u64, u64),
+    /// This node's memory for volatile hubs could not hold the empty tables.
+    #[error("this node would hold {0} volatile replicas, but its storage.volatile_bytes_max allows {1}")]
+    VolatileMemory(u64, u64),
     /// It has nothing to do with the hub.
     #[error("{0}")]
     Barred(catalog::Refusal),
@@ -226,6 +229,9 @@ impl Node {
         let placements = layout.first_placements(partitions, &wanted);
         let placements = placements.map_err(|why| HubError::Unplaceable(name.to_owned(), why))?;
         self.has_descriptors_for(partitions, &placements)?;
+        if wanted.volatile {
+            self.has_memory_for(self.replicas_here(partitions, &placements))?;
+        }
         let drained = drained(layout, &self.leases().await?);
         let follow_workers = self.has_edition(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
         Ok(catalog::CreateHub {

@@ -229,12 +229,16 @@ impl Node {
         Ok(address)
     }
 
+    /// How many replicas of a new hub this node would hold. A standalone node has no placements.
+    pub(super) fn replicas_here(&self, partitions: u32, placements: &[Placed]) -> usize {
+        let is_elsewhere = |placed: &&Placed| !placed.nodes.contains(&self.gateway().me().0);
+        partitions as usize - placements.iter().filter(is_elsewhere).count()
+    }
+
     /// Whether this node can open its replicas of these too, now and at each start. Half of its descriptors are left to
     /// the log and to connections.
     pub(super) fn has_descriptors_for(&self, partitions: u32, placements: &[Placed]) -> Result<(), HubError> {
-        // A single node names no places.
-        let is_elsewhere = |placed: &&Placed| !placed.nodes.contains(&self.gateway().me().0);
-        let new = partitions as usize - placements.iter().filter(is_elsewhere).count();
+        let new = self.replicas_here(partitions, placements);
         let (held, most) = ((self.seats.count() + new) as u64, platform::real::descriptors_max() / 2);
         if held > most { Err(HubError::Descriptors(held, most)) } else { Ok(()) }
     }

@@ -20,12 +20,12 @@ pub(super) fn routes() -> Vec<Route> {
     [reads::routes(), writes::routes(), active::routes()].into_iter().flatten().collect()
 }
 
-/// Authorizes the caller, and checks that every node knows collections. A write may create the hub.
+/// Authorizes the caller, and checks that every node knows collections.
 async fn open_hub(app: &App, name: &str, action: Action) -> Result<Arc<Hub>, Problem> {
     app.allow(action, Resource::Hub(name))?;
     let node = app.node()?;
     if !node.has_edition(COLLECTIONS_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
-    Ok(if action == Action::Write { node.hub(name).await? } else { node.known_hub(name).await? })
+    Ok(node.known_hub(name).await?)
 }

@@ -4,10 +4,10 @@ use api::{PartitionChoice, SCHEMA, Transaction, TransactionOperation, Transactio
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::PartitionId;
-use engine::partition::collections::Transact;
+use engine::partition::collections::{Transact, Verb};
 use engine::partition::effect::{Refusal, Reply};
 use serde_json::value::RawValue;
-use server::auth::Action;
+use server::auth::{Action, Resource};
 use server::observe::codes;
 use server::partition::messages::Unavailable;
 
@@ -117,6 +117,11 @@ async fn commit(
     Transaction { operations, fence, dry_run }: Transaction,
 ) -> Result<JsonBody<TransactionResult>, Problem> {
     let command = Transact { operations: parse::operations(operations)?, request: key.request, fence };
+    if !dry_run && command.has(Verb::Put) {
+        // As with a start, this creates the hub on a node that creates hubs on first use.
+        app.allow(Action::Write, Resource::Hub(hub))?;
+        app.node()?.hub(hub).await?;
+    }
     let hub = Box::pin(open_hub(app, hub, if dry_run { Action::Read } else { Action::Write })).await?;
     let partition = parse::partition(&hub, choice)?.unwrap_or(PartitionId(0));
     let reply = if dry_run {

@@ -21,7 +21,7 @@ use self::markers::Markers;
 use self::memory_disk::MemoryDisk;
 use super::cluster::Broken;
 use super::opening::place_of;
-use super::{Node, Platform};
+use super::{HubError, Node, Platform};
 use crate::config::Config;
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
@@ -30,6 +30,8 @@ use crate::partition::core::Halt;
 use crate::partition::log_writer::{self, SharedLog};
 
 const SEGMENT_BYTES: u64 = 2 << 20;
+/// Twice the size of an empty table file.
+const REPLICA_BYTES_MIN: u64 = 2 << 20;
 /// The replica id in the markers of a standalone node, whose lineages the catalog does not know.
 const STANDALONE: u64 = 0;
 
@@ -154,6 +156,13 @@ impl Node {
     pub(super) fn log_of(&self, hub: HubId) -> SharedLog {
         let in_memory = self.volatile.holds(hub).then(|| lock(&self.volatile.log).clone());
         in_memory.flatten().unwrap_or_else(|| self.log.clone())
+    }
+
+    /// Fails if this many more volatile replicas would leave too little memory for data.
+    pub(super) fn has_memory_for(&self, new: usize) -> Result<(), HubError> {
+        let open = self.seats.all().iter().filter(|(replica, _)| self.volatile.holds(replica.hub)).count();
+        let (held, most) = ((open + new) as u64, self.volatile.admitted_bytes / REPLICA_BYTES_MIN);
+        if held > most { Err(HubError::VolatileMemory(held, most)) } else { Ok(()) }
     }
 
     /// Keeps the volatile replicas of earlier processes closed, until they are replaced.
