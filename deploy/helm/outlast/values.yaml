@@ -60,6 +60,9 @@ podMonitor:
   # With TLS: a Secret whose key `token` holds the token of a viewer credential. The TLS Secret must have `ca.crt`.
   tokenSecret: ""
 
+# With OnDelete you restart pods yourself, when `outlast upgrade next` allows it.
+updateStrategy: RollingUpdate
+
 # Run idle pods instead of servers, for offline commands such as `outlast cluster recover`.
 maintenance: false
 

@@ -10,6 +10,8 @@ spec:
   replicas: {{ .Values.replicas }}
   # No pod is ready before all have started. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: {{ .Values.updateStrategy }}
   # Time for a restarted node to catch up before the next one stops.
   minReadySeconds: 30
   selector:
