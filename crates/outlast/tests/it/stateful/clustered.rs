@@ -67,6 +67,8 @@ fn transactions_survive_leader_kills_and_a_volatile_hub_recovers_after_restarts(
     assert_eq!(finished_recovery(&cluster, 2)["data_loss"], "certain");
     runtime.block_on(put(&cache.partition(0), "fresh"));
     assert_eq!(keys(), ["fresh"]);
+    let halted = cluster.metrics().into_iter().filter(|it| it.starts_with("outlast_partitions_halted "));
+    assert_eq!(Vec::from_iter(halted), ["outlast_partitions_halted 0"; 3]);
 }
 
 fn store(cluster: &Cluster, hub: &str) -> Store {

@@ -60,6 +60,7 @@ impl Node {
         };
         let broken = |trouble: Trouble| Condition { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
         let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
+        let standing = standing.chain(self.unreplaced_volatile());
         standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }
 

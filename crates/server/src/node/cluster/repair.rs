@@ -40,7 +40,7 @@ impl Node {
         for (key, _) in self.hearing.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
             self.hearing.mended(place_of(key));
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
-            halted += 1;
+            halted += usize::from(!self.volatile.is_lost(key));
         }
         for key in self.hearing.ended.take_hub(hub) {
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
@@ -86,6 +86,6 @@ impl Node {
             return self.hearing.broke(place, Broken::Damaged(key));
         }
         self.hearing.mended(place);
-        self.metrics.partitions.halted.dec();
+        self.metrics.partitions.halted.dec_by(i64::from(!self.volatile.is_lost(key)));
     }
 }

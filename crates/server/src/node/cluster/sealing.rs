@@ -144,7 +144,7 @@ impl Node {
             self.hearing.mended(group);
         } else if self.hearing.unopened().iter().any(|(unopened, _)| *unopened == key) {
             self.hearing.mended(group);
-            halted.dec();
+            halted.dec_by(i64::from(!self.volatile.is_lost(key)));
         }
         Some(key)
     }

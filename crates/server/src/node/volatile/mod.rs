@@ -23,6 +23,7 @@ use super::cluster::Broken;
 use super::opening::place_of;
 use super::{HubError, Node, Platform};
 use crate::config::Config;
+use crate::health::Condition;
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
 use crate::partition::budget::Budget;
@@ -165,7 +166,8 @@ impl Node {
         if held > most { Err(HubError::VolatileMemory(held, most)) } else { Ok(()) }
     }
 
-    /// Keeps the volatile replicas of earlier processes closed, until they are replaced.
+    /// Keeps the volatile replicas of earlier processes closed, until they are replaced. They do not count as halted,
+    /// because every restart causes them, and a health error would stop a rolling upgrade.
     pub(super) fn mark_lost_replicas(&self) {
         let (code, replicas) = (codes::VOLATILE_STATE_LOST.id, self.volatile.lost.len());
         if replicas > 0 {
@@ -177,8 +179,14 @@ impl Node {
         }
         for key in self.volatile.lost.iter().filter(|_| self.is_one_of_several()) {
             self.hearing.broke(place_of(*key), Broken::Damaged(*key));
-            self.metrics.partitions.halted.inc();
         }
+    }
+
+    /// The health warning while lost replicas await their replacement.
+    pub(super) fn unreplaced_volatile(&self) -> Option<Condition> {
+        let count = self.hearing.unopened().iter().filter(|(key, _)| self.volatile.is_lost(*key)).count();
+        let detail = || format!("{count} volatile replicas are being replaced after a restart");
+        (count > 0).then(|| Condition { code: &codes::VOLATILE_STATE_LOST, detail: detail() })
     }
 
     /// On a standalone node, the lineage in which a volatile hub starts again, so that versions and fences do not repeat.
