@@ -5,7 +5,8 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
-use crate::json::{present, wire_names};
+use crate::json::present;
+use crate::keyword::keywords;
 use crate::{AsOf, NewHolder, PageQuery, ReleaseSingletonQuery};
 
 operations! {
@@ -180,7 +181,7 @@ pub struct TransactionOperation {
 }
 
 /// The action of a transaction step.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionVerb {
     /// Requires the key or the queue's head to have `version`. Without one, the key must be absent or the queue empty.
@@ -196,7 +197,7 @@ pub enum TransactionVerb {
     Dequeue,
 }
 
-wire_names!(TransactionVerb {
+keywords!(TransactionVerb {
     Check: "check",
     Put: "put",
     Delete: "delete",

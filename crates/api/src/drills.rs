@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::Warning;
 use crate::client::operations;
 use crate::json::{required_whole_number, whole_number, wire_names};
+use crate::keyword::keywords;
 
 operations! {
     /// Lists running and recent drills.
@@ -19,7 +20,7 @@ operations! {
 }
 
 /// The disaster that a drill practises.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrillKind {
     /// One node crashes.
@@ -40,7 +41,7 @@ pub enum DrillKind {
     Switchover,
 }
 
-wire_names!(DrillKind {
+keywords!(DrillKind {
     NodeLoss: "node-loss",
     ZoneLoss: "zone-loss",
     SiteLoss: "site-loss",

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::client::operations;
 use crate::json::{whole_number, wire_names};
+use crate::keyword::keywords;
 
 operations! {
     /// Lists active and recent faults, and the nodes that accept faults.
@@ -19,7 +20,7 @@ operations! {
 pub const FAULT_SECONDS_MAX: u32 = 3_600;
 
 /// What a fault does.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
     /// Crashes and restarts `nodes`. The others reject them for the duration.
@@ -43,7 +44,7 @@ pub enum FaultKind {
     FullDataLoss,
 }
 
-wire_names!(FaultKind {
+keywords!(FaultKind {
     RestartNode: "restart-node",
     RestartService: "restart-service",
     PauseReplica: "pause-replica",

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::client::operations;
 use crate::json::whole_number;
+use crate::keyword::keywords;
 
 operations! {
     /// Returns a task hub's limits.
@@ -29,7 +30,7 @@ pub struct HubLimits {
 }
 
 /// What happens when a gRPC client, an entity or a parent starts an orchestration with a finished instance's ID.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IdReusePolicy {
     /// The setting `hubs.id_reuse_policy` applies.
@@ -39,6 +40,8 @@ pub enum IdReusePolicy {
     /// The finished instance and its history are replaced.
     ReplaceFinished,
 }
+
+keywords!(IdReusePolicy { Inherit: "inherit", Reject: "reject", ReplaceFinished: "replace_finished" });
 
 /// Cluster-wide limits on all versions of an activity.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]

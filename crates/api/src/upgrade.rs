@@ -6,6 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::ServiceDefinition;
 use crate::client::operations;
 use crate::json::{whole_number, wire_names};
+use crate::keyword::keywords;
 
 operations! {
     /// Returns the cluster version, the versions that nodes support, and any hold.
@@ -123,7 +124,7 @@ pub struct ServiceUpgradeRequest {
 }
 
 /// An operator's intervention in a rolling upgrade.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UpgradeAction {
     /// Stop no further process.
@@ -135,6 +136,8 @@ pub enum UpgradeAction {
     /// End at once. Nodes keep the binary that they run; all instances of a service return to the previous version.
     Abort,
 }
+
+keywords!(UpgradeAction { Pause: "pause", Resume: "resume", Rollback: "rollback", Abort: "abort" });
 
 /// Requests an intervention.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]

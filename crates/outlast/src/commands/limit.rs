@@ -29,7 +29,7 @@ pub(crate) struct Limit {
     #[arg(long, value_name = "SIZE", conflicts_with = "activity")]
     max_work_item: Option<String>,
     /// Starts with the ID of a finished instance: reject, replace_finished, or inherit the node setting
-    #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = parse_id_reuse)]
+    #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = crate::cli::choice::<api::IdReusePolicy>(&["reject", "replace_finished", "inherit"]))]
     id_reuse_policy: Option<api::IdReusePolicy>,
     /// First remove the activity's limits or, without --activity, the work item limit
     #[arg(long)]
@@ -43,11 +43,6 @@ const COLUMNS: &[Column<api::ActivityLimit>] = &[
     column("RATE", |it, _| cell::plain(&it.rate)),
     column("TIMEOUT", |it, _| cell::plain(&it.timeout)),
 ];
-
-fn parse_id_reuse(text: &str) -> Result<api::IdReusePolicy, &'static str> {
-    serde_json::from_value(text.to_ascii_lowercase().replace('-', "_").into())
-        .map_err(|_| "use reject, replace_finished or inherit")
-}
 
 impl Limit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
