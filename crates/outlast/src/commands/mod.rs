@@ -43,6 +43,8 @@ pub(crate) mod upgrade;
 
 use std::future::Future;
 
+use tokio::signal::unix::{SignalKind, signal};
+
 use crate::cli::{Cli, Command, Global};
 use crate::client::interrupted;
 use crate::failed::{Exit, Failed};
@@ -119,9 +121,14 @@ fn ask_with_cleanup(command: impl Future<Output = Result<Exit, Failed>>) -> Resu
         .block_on(command)
 }
 
+/// Waits for Ctrl-C or SIGTERM.
 async fn stop_requested() {
-    if tokio::signal::ctrl_c().await.is_err() {
-        std::future::pending::<()>().await;
+    let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
+    tokio::select! {
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => {}
+        Some(()) = terminated => {}
+        else => std::future::pending::<()>().await,
     }
 }
 

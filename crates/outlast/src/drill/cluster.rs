@@ -39,6 +39,7 @@ pub(super) struct Member {
     /// The first two levels of its fault domain.
     pub(super) zone: String,
     pub(super) is_witness: bool,
+    pub(super) refuses_faults: bool,
     /// URLs to try, in order.
     pub(super) grpc: Vec<String>,
 }
@@ -166,6 +167,7 @@ impl Cluster {
                 zone: domain.split('/').take(3).collect::<Vec<_>>().join("/"),
                 name: target.name,
                 site: node.site.unwrap_or_default(),
+                refuses_faults: target.enabled == Some(false),
                 is_witness: node.witness,
             });
         }

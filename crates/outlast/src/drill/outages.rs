@@ -35,7 +35,7 @@ impl Run<'_> {
             }
             Some(leader) => match self.reach(leader).await {
                 Ok(endpoint) => {
-                    self.workload.add_worker(&endpoint).await?;
+                    self.workload.add_worker(&endpoint)?;
                     self.hand_over(&leader.site).await?;
                     self.move_leaders(leader, &partitions).await?;
                     doomed = Some(endpoint);
@@ -111,7 +111,7 @@ impl Run<'_> {
         self.skip("A worker that hangs, or whose machine vanishes without closing its connection.");
         if let Some(node) = standby {
             let endpoint = self.reach(node).await?;
-            self.workload.add_worker(&endpoint).await?;
+            self.workload.add_worker(&endpoint)?;
             self.timeline.add(&format!("a standby worker waits at site {}", node.site));
         }
         self.warm_up().await;
@@ -120,7 +120,7 @@ impl Run<'_> {
         self.begin_outage(since, "killed the owner's worker");
         if standby.is_none() {
             self.skip("Failover to another site, because there is none, and the time that your workers take to restart.");
-            self.workload.add_worker(home).await?;
+            self.workload.add_worker(home)?;
             self.timeline.add("started a new worker");
         }
         self.end_outage(self.cluster, since).await

@@ -69,6 +69,8 @@ impl Plan {
             Some(standby) => standby.survey(options.settle).await?.into_iter().next(),
             None => None,
         };
+        let refusing: Vec<String> =
+            others.iter().filter(|it| it.refuses_faults).map(|it| it.name.clone()).collect();
         let (kind, contact) = (options.kind, others.remove(0));
         let hub = format!("drill-{:012x}", RandomState::new().hash_one(std::process::id()) >> 16);
         let mut plan = Self {
@@ -88,10 +90,14 @@ impl Plan {
         }
         match kind {
             DrillKind::NodeLoss | DrillKind::ZoneLoss | DrillKind::SiteLoss => plan.choose_targets().await?,
-            DrillKind::QuorumLoss | DrillKind::DataLoss if plan.others.is_empty() => {
+            DrillKind::QuorumLoss | DrillKind::DataLoss if plan.others.len() < 2 => {
                 return Err(
-                    refused(format!("a {kind} drill needs several nodes")).next("outlast drill run restore")
+                    refused(format!("a {kind} drill needs three nodes")).next("outlast drill run restore")
                 );
+            }
+            DrillKind::QuorumLoss | DrillKind::DataLoss if !refusing.is_empty() => {
+                let why = format!("faults.enabled is not set on {}", refusing.join(", "));
+                return Err(Failed::new(Exit::Failure, &codes::FAULTS_DISABLED, why));
             }
             DrillKind::DataLoss | DrillKind::Restore | DrillKind::Switchover => plan.choose_store().await?,
             DrillKind::QuorumLoss | DrillKind::AppLoss => {}

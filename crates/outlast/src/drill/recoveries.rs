@@ -145,7 +145,7 @@ impl Run<'_> {
         let thaw =
             api::ThawQuery { accept_single_copy: self.plan.others.is_empty(), ..api::ThawQuery::default() };
         cluster.send_despite(&[&codes::RESTORE_REFUSED], api::thaw_hub(hub, &thaw)).await?;
-        self.workload.add_worker(home).await?;
+        self.workload.add_worker(home)?;
         self.workload.start();
         self.end_outage(cluster, since).await
     }

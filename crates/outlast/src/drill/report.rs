@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::{DrillCheck, DrillEvent, DrillKind, DrillReport, DrillSpan, DrillVerdict};
 
-use super::workload::{Audit, Entry};
+use super::workload::{Audit, Entry, Loss};
 use crate::output::cell;
 
 const FINDINGS_MAX: usize = 20;
@@ -107,6 +107,11 @@ impl Measurements {
         Some(ages.max().unwrap_or_default())
     }
 
+    /// Whether the write was too recent to be safe from the disaster.
+    fn is_exposed(&self, loss: &Loss) -> bool {
+        self.exposure.as_ref().is_some_and(|it| it.contains(&loss.sent))
+    }
+
     fn checks(&self, marks: Marks) -> Vec<DrillCheck> {
         let check = |name: &str, target: String, measured: Option<String>, passed| DrillCheck {
             name: name.to_owned(),
@@ -120,15 +125,13 @@ impl Measurements {
         let none = |name: &str, count: Option<usize>| {
             check(name, "0".to_owned(), count.map(|it| it.to_string()), count == Some(0))
         };
-        let (audit, is_exposed) = (self.audit.as_ref(), |sent: Instant| {
-            self.exposure.as_ref().is_some_and(|it| it.contains(&sent))
-        });
+        let audit = self.audit.as_ref();
         let mut checks = vec![
             within("recovery time (RTO)", marks.rto, self.rto()),
             within("age of the oldest lost write (RPO)", marks.rpo, self.rpo()),
             none(
                 "writes lost that had to survive",
-                audit.map(|it| it.lost.iter().filter(|it| !is_exposed(it.sent)).count()),
+                audit.map(|it| it.lost.iter().filter(|it| !self.is_exposed(it)).count()),
             ),
             none("wrong results or histories", audit.map(|it| it.findings.all().count())),
             none("failed steps and health errors", Some(self.errors.len())),
@@ -144,12 +147,18 @@ impl Measurements {
         let (checks, lost) =
             (self.checks(marks), self.audit.as_ref().map_or(&[][..], |it| it.lost.as_slice()));
         let wrong = self.audit.iter().flat_map(|it| it.findings.all());
-        let findings = self
-            .errors
-            .iter()
-            .chain(wrong)
-            .map(|it| format!("{it:.400}"))
-            .chain(lost.iter().map(|it| format!("{} was lost", it.what)));
+        let mut findings: Vec<String> =
+            self.errors.iter().chain(wrong).map(|it| format!("{it:.400}")).collect();
+        findings
+            .extend(lost.iter().filter(|it| !self.is_exposed(it)).map(|it| format!("{} was lost", it.what)));
+        let exposed: Vec<&Loss> = lost.iter().filter(|it| self.is_exposed(it)).collect();
+        if let Some((first, last)) = exposed.first().zip(exposed.last()) {
+            findings.push(format!(
+                "the surviving data lacked the latest writes, from {} to {}",
+                first.what, last.what
+            ));
+        }
+        findings.truncate(FINDINGS_MAX);
         let spans = [
             timeline.spans(
                 "outage",
@@ -177,7 +186,7 @@ impl Measurements {
             lost: self.audit.as_ref().map(|it| count(it.lost.len())),
             repeated: self.repeated,
             checks,
-            findings: findings.take(FINDINGS_MAX).collect(),
+            findings,
             timeline: timeline.events.borrow().clone(),
             spans: spans.concat(),
             not_tested: self.not_tested.clone(),
@@ -221,7 +230,6 @@ pub(crate) fn text(report: &DrillReport) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::workload::Loss;
     use super::*;
 
     /// The failed checks of a drill whose writes were safe at second 10 and destroyed at 20.

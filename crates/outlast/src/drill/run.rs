@@ -89,7 +89,7 @@ impl Run<'_> {
         Box::pin(self.create_hub()).await?;
         let home = self.reach(&self.plan.contact).await?;
         self.workload.add_client(&home)?;
-        self.workload.add_worker(&home).await?;
+        self.workload.add_worker(&home)?;
         match self.plan.options.kind {
             DrillKind::NodeLoss | DrillKind::ZoneLoss | DrillKind::SiteLoss => {
                 Box::pin(self.lose_nodes()).await
@@ -148,7 +148,9 @@ impl Run<'_> {
     pub(super) async fn until_replicated(&self) -> Result<Vec<api::Partition>, Failed> {
         let is_settled = |partition: &api::Partition| {
             let voters = partition.voters.as_deref().unwrap_or_default();
-            partition.replicas.iter().all(|it| voters.contains(&it.replica) && it.lag == Some(0))
+            // In a cluster that has just formed, a hub starts with one replica.
+            voters.len() > self.plan.others.len().min(2)
+                && partition.replicas.iter().all(|it| voters.contains(&it.replica) && it.lag == Some(0))
         };
         Ok(self
             .cluster

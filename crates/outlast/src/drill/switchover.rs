@@ -1,6 +1,6 @@
 //! The switchover drill: links the scratch hub to a second cluster, and moves it there and back under load.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{CreateLinkRequest, HubLink, LinkRole, LinkState, SwitchoverRequest};
 use server::observe::codes;
@@ -29,8 +29,13 @@ impl Run<'_> {
         standby.send(api::create_link(self.hub, &link)).await?;
         self.until_ready(standby).await?;
         let endpoint = standby.endpoint(url)?;
+        let greeted = self.workload.client(&endpoint)?.deadline(Duration::from_secs(30)).hello().await;
+        greeted.map_err(|why| {
+            refused(format!("cannot reach the standby at {url}: {why}"))
+                .next("pass its address with --standby-grpc URL")
+        })?;
         self.workload.add_client(&endpoint)?;
-        self.workload.add_worker(&endpoint).await?;
+        self.workload.add_worker(&endpoint)?;
         self.warm_up().await;
         Box::pin(self.switch_to(standby)).await?;
         self.until_ready(self.cluster).await?;

@@ -93,7 +93,7 @@ impl Workload {
         Ok(())
     }
 
-    pub(super) async fn add_worker(&mut self, endpoint: &Endpoint) -> Result<(), Failed> {
+    pub(super) fn add_worker(&mut self, endpoint: &Endpoint) -> Result<(), Failed> {
         let worker = order::worker(&endpoint.url, 0, &self.world).task_hub(self.hub.clone());
         let running = endpoint
             .access
@@ -102,7 +102,6 @@ impl Workload {
             .fold(worker, Worker::access)
             .start()
             .map_err(|why| unusable(endpoint, &why))?;
-        running.connected().await;
         self.workers.push((endpoint.url.clone(), running));
         Ok(())
     }
