@@ -1,6 +1,10 @@
 //! Derives the router, the OpenAPI paths and the permission table from one declaration per route.
 
 use axum::Router;
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
 use utoipa::Modify;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::path::{Operation, PathItem};
@@ -15,10 +19,28 @@ pub(super) type Route = (UtoipaMethodRouter<App>, Need);
 /// Lists `handler => permission` pairs. Method and path come from the handler's `#[utoipa::path]`.
 macro_rules! declare_routes {
     ($($handler:ident => $need:expr),* $(,)?) => {
-        vec![$((utoipa_axum::routes!($handler), $need)),*]
+        vec![$({
+            let $handler = $crate::http::route_table::ErasedHandler(|request, app| {
+                axum::handler::Handler::call($handler, request, app)
+            });
+            (utoipa_axum::routes!($handler), $need)
+        }),*]
     };
 }
 pub(super) use declare_routes;
+
+/// Gives all handlers one type. Otherwise rustc compiles axum's service stack once per route, and proves again for
+/// each of its functions that the handler's future is `Send`.
+#[derive(Clone, Copy)]
+pub(super) struct ErasedHandler(pub(super) fn(Request, App) -> BoxFuture<'static, Response>);
+
+impl Handler<(), App> for ErasedHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, app: App) -> Self::Future {
+        (self.0)(request, app)
+    }
+}
 
 /// The routes of one API.
 pub(super) struct RouteTable {
