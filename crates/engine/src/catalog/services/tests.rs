@@ -27,7 +27,10 @@ fn commands_need_the_edition_and_the_current_revision() {
     let mut machine = Machine::new();
     let (noted, outdated) =
         ([Effect::Reply(Reply::Noted)], [Effect::Reply(Reply::Refused(Refusal::PlanOutdated))]);
-    let stored = |machine: &Machine| services(&machine.rows).unwrap().remove(0);
+    let stored = |machine: &mut Machine| {
+        machine.rows.load_range(&all_services(), Vec::new()).unwrap();
+        services(&machine.rows).unwrap().remove(0)
+    };
     let change = |service: &Service, action| Command::ChangeService(ChangeService::of(service, action));
     let assign = |service: &Service| {
         Command::AssignService(AssignService {
@@ -42,12 +45,12 @@ fn commands_need_the_edition_and_the_current_revision() {
     assert_eq!(machine.apply(import.clone()), noted);
     assert_eq!(machine.apply(import.clone()), outdated);
 
-    let imported = stored(&machine);
+    let imported = stored(&mut machine);
     assert_eq!(machine.apply(assign(&imported)), outdated, "an imported service is stopped");
     assert_eq!(machine.apply(change(&imported, ServiceAction::Undelete)), noted);
-    let active = stored(&machine);
+    let active = stored(&mut machine);
     assert_eq!(machine.apply(assign(&active)), noted);
-    assert_eq!(stored(&machine).assignments, service(2, &[1, 2]).assignments);
+    assert_eq!(stored(&mut machine).assignments, service(2, &[1, 2]).assignments);
 
     assert_eq!(machine.apply(change(&active, ServiceAction::Purge)), noted);
     assert_eq!(machine.apply(import), noted);
