@@ -36,7 +36,8 @@ pub enum Role {
     /// Says who may come in, and sees who did what. Sees no instance.
     SecurityAdmin = 6,
     /// Manages hosted services, and so runs code on the nodes. From edition 5 on.
-    Deployer = 7,
+    /// Number 7 stays invalid, as the format tests record.
+    Deployer = 8,
 }
 
 /// Creates a credential.
