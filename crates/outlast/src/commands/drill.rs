@@ -209,7 +209,8 @@ impl Run {
             ("--standby", second.standby.is_some() && !is_switchover),
         ] {
             if is_misplaced {
-                return Err(Failed::usage(format!("the {kind} drill does not take {option}")));
+                return Err(Failed::usage(format!("the {kind} drill does not take {option}"))
+                    .next("outlast drill run --help"));
             }
         }
         if is_switchover && second.standby.is_none() {

@@ -94,7 +94,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     /// How long it lasts, at most 1h [default: 0 for a restart, 10m for data loss, otherwise 1m]
-    #[arg(long = "for", value_name = "DURATION", value_parser = |text: &str| duration::parse_within(text, 0..=HOUR))]
+    #[arg(long = "for", value_name = "DURATION", value_parser = fault_duration)]
     duration: Option<Duration>,
     /// For data loss: leave the recovery to you. If the fault ends first, the replicas return
     #[arg(long)]
@@ -107,6 +107,10 @@ pub(crate) struct Start {
     dry_run: bool,
     #[command(flatten)]
     consent: Consent,
+}
+
+fn fault_duration(text: &str) -> Result<Duration, String> {
+    duration::parse_within(text, 0..=HOUR).map_err(|why| format!("{why}; a fault lasts at most 1h"))
 }
 
 const COLUMNS: &[Column<api::Fault>] = &[

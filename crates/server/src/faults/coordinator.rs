@@ -208,9 +208,10 @@ async fn check_quorums(
     };
     let others =
         records.faults.iter().filter(is_current).flat_map(|it| it.impaired.iter().copied().map(NodeId));
-    let stopping = others.chain(plan.impaired.iter().copied()).collect();
+    let stopping: BTreeSet<NodeId> = others.chain(plan.impaired.iter().copied()).collect();
+    let also = if stopping == plan.impaired { "" } else { ", and without the nodes of other faults" };
     stop_check::check(&sets, &stopping)
-        .map_err(|why| not_now(format!("after {} of {}, {why}", request.kind, plan.target)))
+        .map_err(|why| not_now(format!("after {} of {}{also}, {why}", request.kind, plan.target)))
 }
 
 async fn check_backup(service: &BackupService, name: &str) -> Result<(), BackupError> {

@@ -86,7 +86,7 @@ fn lose_data(server: &Server, scratch: &Scratch) {
     run(server, "backup verify default");
     assert_eq!(says(server, "fault start full-data-loss", "--yes"), Some(REFUSED));
     assert_eq!(run(server, "fault start full-data-loss --yes")["partitions"][0]["from_backup"], true);
-    run(server, "recovery decide default keep");
+    run(server, "recovery decide default keep --yes");
 }
 
 fn run_chaos(server: &Server) {
