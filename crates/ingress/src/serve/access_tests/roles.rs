@@ -76,6 +76,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("POST", "/api/v1/recoveries/{number}/decision", RECOVERY),
     ("POST", "/api/v1/hubs/{hub}/recovery-policy", RECOVERY),
     ("GET", "/api/v1/recoveries", READERS),
+    ("GET", "/api/v1/links", READERS),
     ("GET", "/api/v1/recoveries/{number}", READERS),
     ("GET", "/api/v1/hubs/{hub}/parked-messages", READERS),
     ("POST", "/api/v1/hubs/{hub}/parked-messages/resolve", RECOVERY),

@@ -34,7 +34,7 @@ const RECEIPT: &[Column<LinkReceipt>] = &[
     column("BY", |it, _| cell::plain(&it.by)),
     column("AGE", |it, look| cell::time(&it.at, look)),
     column("PAUSE", |it, _| seconds(it.pause_ms)),
-    wide("COMPLETE THROUGH", |it, _| cell::plain(&it.complete_through)),
+    column("COMPLETE THROUGH", |it, _| cell::plain(&it.complete_through)),
     column("LOST REQUESTS", |it, _| match it.lost {
         Some(lost) if it.complete => lost.to_string(),
         Some(lost) => format!("at least {lost}"),

@@ -7,6 +7,7 @@ use crate::cluster::Cluster;
 use crate::until::until_it_is;
 
 const EVENTS: Settings = &[("OUTLAST_EVENTS__HUBS", "orders")];
+const EAST: Settings = &[EVENTS[0], ("OUTLAST_LINK__ADDRESS", "east.example:4001")];
 
 /// A directory behind a symbolic link, so that an outage begins and ends atomically.
 struct SharedStore(Scratch);
@@ -63,12 +64,12 @@ fn switch_over(standby: &Server) {
 
 #[test]
 fn orders_survive_switchover_failover_and_failback_and_the_receipt_equals_the_loss() {
-    let (cluster, store) = (Cluster::of_each(&[EVENTS; 3]), SharedStore::new());
+    let (cluster, store) = (Cluster::of_each(&[EAST; 3]), SharedStore::new());
     cluster.is_at_rest();
     let (east, mut west) = (cluster.nodes[1].server(), Server::start_with(&store.0.join("west"), EVENTS));
     store.link(east, &west);
     let told = refused(&west, "--hub orders instance start unhandled", "OL-6030");
-    assert!((0..3).any(|node| told.contains(&cluster.grpc(node))), "{told}");
+    assert!(told.contains("east.example:4001"), "{told}");
     wait_for_probe(east, "200");
     wait_for_probe(&west, "503");
 

@@ -11,7 +11,6 @@ import logging
 import queue
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import ExitStack
 
@@ -21,7 +20,6 @@ from durabletask import client, worker
 
 # A standby must recognise another spelling of the name, as the owner does.
 METADATA = [("taskhub", "Orders")]
-RETRY_SECONDS = 0.1
 Client = client.TaskHubGrpcClient
 
 
@@ -47,7 +45,6 @@ def on_owner(clients: list[Client], call: Callable[[Client], object]) -> None:
                 return
             if error.code() != grpc.StatusCode.UNAVAILABLE:
                 raise
-        time.sleep(RETRY_SECONDS)
 
 
 def add(clients: list[Client], number: int, wait: bool) -> None:
