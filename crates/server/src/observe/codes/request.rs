@@ -221,7 +221,7 @@ super::codes! { REQUEST_CODES
     Error HUB_NOT_PLACEABLE "OL-2063" "task hub cannot be placed: too few eligible nodes" {
         "The cluster lacks the nodes that the task hub's replicas need. The message counts the eligible nodes and explains why others were excluded."
         "Nothing was changed. The hub was not created."
-        "Add nodes, or request lower fault tolerance (`--survive`) or fewer replicas (`--replicas`). If one fault domain is acceptable, pass `--accept-one-domain`. If nodes are short of file descriptors, request fewer partitions or raise `ulimit -Hn`."
+        "Add nodes, or request lower fault tolerance (`--survive`) or fewer replicas (`--replicas`). Regions and zones come from `location.fault_domain`, also for `--survive site`. If one fault domain is acceptable, pass `--accept-one-domain`. If nodes are short of file descriptors, request fewer partitions or raise `ulimit -Hn`."
     }
     Error PARTITION_NOT_FOUND "OL-2064" "partition not found" {
         "The task hub has no partition with this number. Partitions are numbered from 0."
