@@ -103,7 +103,7 @@ impl Measurements {
             .as_ref()?
             .lost
             .iter()
-            .map(|it| (fault - it.acknowledged).max(Duration::from_millis(1)));
+            .map(|it| (fault - it.acknowledged).max(Duration::from_millis(10)));
         Some(ages.max().unwrap_or_default())
     }
 
@@ -200,7 +200,7 @@ fn millis(time: Duration) -> u32 {
 }
 
 pub(crate) fn seconds(time: Duration) -> String {
-    format!("{:.2} s", time.as_secs_f64())
+    format!("{}.{:02} s", time.as_secs(), time.subsec_millis() / 10)
 }
 
 /// The report for a terminal.

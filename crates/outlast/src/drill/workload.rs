@@ -17,6 +17,7 @@ use crate::shop::verify::{Findings, Outcome};
 const ORDER_EVERY: Duration = Duration::from_millis(250);
 const IN_FLIGHT_MAX: usize = 8;
 const CALL_MAX: Duration = Duration::from_secs(5);
+const ORDER_MAX: Duration = Duration::from_secs(30);
 /// How long the final check waits for one order.
 const CHECK_MAX: Duration = Duration::from_secs(60);
 /// The data of an acknowledged event that the final check sends again. An order sees it only if the first was lost.
@@ -224,6 +225,6 @@ impl Shared {
             client.raise(&order.id(), order::PACKED, order::packer(order.number)).await?;
             self.lock().entries[index].acknowledged.push(Instant::now());
         }
-        client.wait(&order.id(), 2 * CALL_MAX).await.map(drop)
+        client.wait(&order.id(), ORDER_MAX).await.map(drop)
     }
 }

@@ -72,7 +72,11 @@ async fn change(
     app.allow(Action::Recover, Resource::Node)?;
     let (service, layout) = (app.backup()?, app.backend.layout().await?);
     service.require_edition().await?;
-    check_unlocked(&layout)?;
+    if let Err(locked) = check_unlocked(&layout)
+        && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default())
+    {
+        return Err(locked.into());
+    }
     let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {
         Some(view) if view.deleted.is_some() => return Err(HubError::Deleted(view.name.clone()).into()),
         Some(view) => setting_of(view),

@@ -47,7 +47,12 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
     app.allow(Action::Recover, Resource::Node)?;
     let hubs = targets(request.hubs, &selector(&app, "", &request.source)?)
         .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    check_unlocked(&app.backend.layout().await?)?;
+    if let Err(locked) = check_unlocked(&app.backend.layout().await?) {
+        let drills = app.node()?.drills(None).await?;
+        if !hubs.iter().all(|(_, Target::New(name) | Target::Replace(name))| drills.is_scratch(name)) {
+            return Err(locked.into());
+        }
+    }
     let relative = request
         .source
         .at

@@ -36,11 +36,23 @@ fn drill(server: &Server, scratch: &Scratch, arguments: &str, exit: i32) -> Valu
     report
 }
 
+/// As in production: neither the change lock nor two-person approval may hold up a drill.
+fn lock(server: &Server, scratch: &Scratch) {
+    for name in ["ann", "bob"] {
+        run(server, &format!("credential create {name} --role recovery-admin"));
+    }
+    let file = scratch.join("cluster.toml");
+    std::fs::write(&file, "locked = true\nsecond_person = true\n[hubs.attic]\n").unwrap();
+    let apply = format!("cluster apply {}", file.display());
+    run(server, &format!("{apply} --plan {}", run(server, &apply)["plan"].as_str().unwrap()));
+}
+
 #[test]
 fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
     let mut cluster =
         Cluster::of_each(&[site("west", "/eu/1"), site("east", "/eu/2"), site("south", "/eu/3")]);
     let (scratch, server) = (Scratch::new(), cluster.nodes[0].server());
+    lock(server, &scratch);
     let store = format!("--backup-to {}", scratch.join("store").display());
     for kind in ["node-loss", "zone-loss", "site-loss", "app-loss"] {
         assert_eq!(drill(server, &scratch, kind, 0)["lost"], 0);
