@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
         show => Need::Hub(Action::Read),
         create => Need::Node(Action::Recover),
         remove => Need::Node(Action::Recover),
-        switch_over => Need::HubOr(Action::Administer, Action::Recover),
+        switch_over => Need::Hub(Action::Administer),
         plan_failover => Need::Hub(Action::Read),
         fail_over => Need::Node(Action::Recover),
         receipt => Need::Hub(Action::Read),
@@ -111,7 +111,8 @@ async fn switch_over(
     HubPath(hub): HubPath,
     Json(request): Json<SwitchoverRequest>,
 ) -> Result<JsonBody<HubLink>, Problem> {
-    if request.ignore_unreachable || app.allow(Action::Administer, Resource::Hub(&hub)).is_err() {
+    app.allow(Action::Administer, Resource::Hub(&hub))?;
+    if request.ignore_unreachable {
         app.allow(Action::Recover, Resource::Hub(&hub))?;
     }
     Ok(JsonBody(Box::pin(app.backend.backup()?.switch_over(&hub, &request, app.caller()?.name())).await?))

@@ -94,8 +94,10 @@ pub(super) fn print_receipt(receipt: &Document<LinkReceipt>, global: &Global) ->
     if is_table(global) && !receipt.lost_requests.is_empty() {
         output::print("\n")?;
         output::show_list(receipt, "lost_requests", &receipt.lost_requests, LOST, global)?;
-        global
-            .hint(&format!("resubmit them on the owner: outlast link replay {} {}", receipt.hub, receipt.id));
+        global.hint(&format!(
+            "to resubmit the logged starts, events and signals, run on the owner: outlast link replay {} {}",
+            receipt.hub, receipt.id
+        ));
     }
     receipt.note.iter().for_each(|note| global.hint(&cell::plain(note)));
     Ok(Exit::Done)
