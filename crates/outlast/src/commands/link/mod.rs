@@ -121,6 +121,11 @@ impl Link {
                 consent
                     .check(&format!("end the link of task hub {name:?} and discard the standby's copy"))?;
                 client.send(api::delete_link(&name, &api::DeleteLinkQuery { force })).await?;
+                if force && matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver) {
+                    global.hint(&format!(
+                        "if the hub stays frozen, delete the link in both clusters, then run on the owner: outlast hub thaw {name}"
+                    ));
+                }
                 until_removed(&client, &name, global).await
             }
         }

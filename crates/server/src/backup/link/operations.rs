@@ -86,6 +86,14 @@ fn check_standby(link: &Link) -> Result<(), BackupError> {
     Ok(())
 }
 
+/// Whether `record` proves that the takeover behind this freeze can no longer complete.
+///
+/// Otherwise the standby may finish it once the store is back, without the writes that a thaw would admit.
+fn is_released(reason: &str, record: &Record) -> bool {
+    matches!(record.state(), State::Active | State::Ended)
+        && frozen_by(reason).is_some_and(|request| request < record.number)
+}
+
 impl BackupService {
     /// Makes this cluster the standby of a hub that another cluster backs up to `from`. Safe to repeat.
     pub async fn create_link(
@@ -360,7 +368,8 @@ impl BackupService {
         self.append_record(&link, &link.record.next(State::Ended)).await
     }
 
-    /// Leaves a link even without the store. An owner serves again, and a superseded one is retired as it is.
+    /// Leaves a link even without the store. A superseded owner is retired as it is. Any other serves again,
+    /// unless an undecided takeover has frozen it.
     pub async fn force_delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
         let known = self.link(hub).await?;
         Box::pin(self.node.note_deed(by, deed("force-delete-link", hub, &known.row.url))).await?;
@@ -381,7 +390,7 @@ impl BackupService {
                 let reasons: BTreeSet<_> = statuses
                     .into_iter()
                     .flat_map(|it| it.state.freezes)
-                    .filter(|it| frozen_by(it).is_some())
+                    .filter(|it| is_released(it, &link.record))
                     .collect();
                 for reason in reasons {
                     open.maintain_all(&Operation::Thaw(reason)).await?;
@@ -393,5 +402,27 @@ impl BackupService {
         // Opens this node's gate before the caller's next request.
         drop(Box::pin(self.node.current_hub(hub)).await);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use archive::link::freeze_reason;
+
+    use super::*;
+
+    #[test]
+    fn a_forced_deletion_keeps_the_freeze_of_an_undecided_takeover() {
+        for (number, state, expected) in [
+            (4, State::Active, false),
+            (5, State::Requested, false),
+            (6, State::Frozen, false),
+            (7, State::FailingOver, false),
+            (7, State::Active, true),
+            (7, State::Ended, true),
+        ] {
+            let record = Record { number, state: state.into(), ..Record::default() };
+            assert_eq!(is_released(&freeze_reason(5), &record), expected, "{number} {state:?}");
+        }
     }
 }
