@@ -51,14 +51,23 @@ pub(super) async fn fetch(stores: &BackupService, artifact: &Artifact) -> Result
     let outcome = tokio::time::timeout(FETCH_TIMEOUT, Box::pin(read(stores, url.clone()))).await;
     let outcome = outcome.unwrap_or_else(|_| Err(format!("not complete after {FETCH_TIMEOUT:?}")));
     let bytes = outcome.map_err(|why| format!("cannot fetch artifact {shown:?}: {why}"))?;
-    let hash = tokio::task::block_in_place(|| hex::encode(Sha256::digest(&bytes)));
-    if hash != artifact.sha256 {
-        return Err(format!(
-            "artifact {shown:?} has the SHA-256 hash {hash}, not {}; it was not installed",
-            artifact.sha256
-        ));
-    }
+    let is_isolated = !stores.node().config().hosting.user.is_empty();
+    tokio::task::block_in_place(|| check_hash(&bytes, &artifact.sha256, is_isolated))
+        .map_err(|why| format!("artifact {shown:?} {why}; it was not installed"))?;
     Ok(Download { name: file_name(&url).to_owned(), bytes })
+}
+
+/// The node can read keys and backups that an isolated service must not. Their hash is all that a deployer needs to
+/// have them installed, so the error does not reveal it.
+fn check_hash(bytes: &[u8], expected: &str, is_isolated: bool) -> Result<(), String> {
+    let hash = hex::encode(Sha256::digest(bytes));
+    if hash == expected {
+        Ok(())
+    } else if is_isolated {
+        Err(format!("does not have the SHA-256 hash {expected}"))
+    } else {
+        Err(format!("has the SHA-256 hash {hash}, not {expected}"))
+    }
 }
 
 async fn read(stores: &BackupService, url: Url) -> Result<Bytes, String> {
@@ -105,4 +114,17 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
             .ok_or_else(|| format!("status {}", head.status))?;
     }
     Err("too many redirects".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mismatch_does_not_reveal_the_hash_if_services_are_isolated() {
+        let hash = hex::encode(Sha256::digest(b"key"));
+        assert_eq!(check_hash(b"key", &hash, true), Ok(()));
+        assert!(!check_hash(b"key", "00", true).unwrap_err().contains(&hash));
+        assert!(check_hash(b"key", "00", false).unwrap_err().contains(&hash));
+    }
 }
