@@ -66,6 +66,9 @@ pub(super) async fn prepare(
 ) -> Result<Prepared, String> {
     let (config, definition) = (agent.node.config(), &version.definition);
     let (user, workspace) = (service_user(&config.hosting.user)?, Workspace::of(config, service));
+    if let Some(user) = user {
+        workspace.check_protected_from(user)?;
+    }
     let home = workspace.directory(version);
     if !home.is_dir() {
         let download = match &definition.artifact {

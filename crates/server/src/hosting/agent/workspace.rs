@@ -7,7 +7,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, lchown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use engine::catalog::services::ServiceVersion;
@@ -32,6 +32,17 @@ impl Workspace {
     /// Exists only once the version is completely installed. The time tells apart services that reused a name.
     pub(super) fn directory(&self, version: &ServiceVersion) -> PathBuf {
         self.0.join(format!("{VERSION_PREFIX}{}-{}", version.number, Timestamp::from(version.created)))
+    }
+
+    /// Fails if the service's user could replace this directory or its entries with links, which the node would follow.
+    pub(super) fn check_protected_from(&self, user: (u32, u32)) -> Result<(), String> {
+        let is_exposed =
+            |path: &&Path| path.metadata().is_ok_and(|it| can_replace_entries(user, (it.uid(), it.gid()), it.mode()));
+        let Some(path) = self.0.ancestors().find(is_exposed) else { return Ok(()) };
+        Err(format!(
+            "hosting.user can change {}; make hosting.directory and its parents writable only by root",
+            path.display()
+        ))
     }
 
     /// `attempt` must be unique, because a cancelled installation keeps running.
@@ -101,6 +112,12 @@ pub(super) fn service_user(setting: &str) -> Result<Option<(u32, u32)>, String> 
     Ok(Some((user, group)))
 }
 
+/// Whether `user` can replace other users' entries in a directory with this owner and mode.
+fn can_replace_entries(user: (u32, u32), owner: (u32, u32), mode: u32) -> bool {
+    let (write_bit, is_sticky) = (if user.1 == owner.1 { 0o020 } else { 0o002 }, mode & 0o1000 != 0);
+    user.0 == owner.0 || (mode & write_bit != 0 && !is_sticky)
+}
+
 /// Creates missing directories so that other users can pass through them, whatever the umask.
 fn create_traversable(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
@@ -151,4 +168,14 @@ fn finish(path: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
         fs::File::open(path)?.sync_all()?;
     }
     owner.map_or(Ok(()), |(user, group)| lchown(path, Some(user), Some(group)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_directory_is_exposed_to_its_owner_and_to_writers_unless_it_is_sticky() {
+        let is_exposed = |owner, mode| super::can_replace_entries((7, 8), owner, mode);
+        assert!(is_exposed((7, 0), 0o555) && is_exposed((0, 8), 0o775) && is_exposed((0, 0), 0o777));
+        assert!(!is_exposed((0, 8), 0o755) && !is_exposed((0, 0), 0o775) && !is_exposed((0, 0), 0o1777));
+    }
 }
