@@ -21,6 +21,9 @@ pub use self::changes::{create, delete, plan, scale, undelete};
 pub use self::error::ServiceError;
 pub use self::status::{describe, find, find_host, health, instances, isolation_notice, list, warnings};
 
+/// Separates the cause of a failure from the process's output, which may contain secrets or payloads.
+pub const LAST_OUTPUT: &str = "; last output: ";
+
 /// Runs this node's hosting tasks until `stop`, then kills any process that [`Agent::shut_down`] has left.
 pub async fn run(agent: Arc<Agent>, stop: impl Future<Output = ()>) {
     tokio::select! {

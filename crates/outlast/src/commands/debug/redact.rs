@@ -3,6 +3,7 @@
 //! The first defence is that `collect` requests no user data. This one covers URLs and free text in cluster metadata.
 
 use serde_json::Value;
+use server::hosting::LAST_OUTPUT;
 use server::observe::codes;
 
 const REDACTED: &str = "[redacted]";
@@ -35,7 +36,9 @@ pub(super) fn json(name: &str, value: &mut Value) {
 }
 
 /// Reduces every URL to its scheme and host, because webhook and signed URLs have secrets in their path or query.
+/// Also removes the output of a hosted service, which warnings and failed upgrades quote.
 pub(super) fn text(text: &str) -> String {
+    let text = text.split_once(LAST_OUTPUT).map_or_else(|| text.to_owned(), |(cause, _)| [cause, LAST_OUTPUT, REDACTED].concat());
     let word = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
         let (authority, path) = rest.split_once(['/', '?', '#']).unwrap_or((rest, ""));
@@ -47,6 +50,12 @@ pub(super) fn text(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_output_of_a_service_is_removed() {
+        let redacted = super::text("exited with status 1; last output: wrong password hunter2");
+        assert_eq!(redacted, "exited with status 1; last output: [redacted]");
+    }
+
     #[test]
     fn credentials_and_panic_messages_are_removed_and_the_rest_is_kept() {
         let mut document = serde_json::json!({

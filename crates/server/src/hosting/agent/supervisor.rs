@@ -18,6 +18,7 @@ use super::output::Output;
 use super::process::Process;
 use super::workspace::Workspace;
 use super::{Agent, StopMode, probe};
+use crate::hosting::LAST_OUTPUT;
 use crate::node::Node;
 use crate::observe::{codes, rfc3339};
 
@@ -126,7 +127,8 @@ impl Supervisor<'_> {
             (self.status.pid, self.status.address, self.status.started_at) = (None, None, None);
             let Err(why) = outcome else { continue };
             let service = self.instance.service.as_str();
-            tracing::warn!(code = codes::SERVICE_FAILING.id, service, ?why, backoff = ?self.backoff, "a service instance failed");
+            let cause = why.split(LAST_OUTPUT).next().unwrap_or_default();
+            tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, backoff = ?self.backoff, "a service instance failed");
             self.agent.node.metrics().hosting.count_failure(service);
             self.status.restarts = self.status.restarts.saturating_add(1);
             self.publish_failure(State::Backoff, why);
@@ -171,7 +173,7 @@ impl Supervisor<'_> {
         };
         let excerpt = instance.output.excerpt(output_start);
         self.note(&why);
-        Err(if excerpt.is_empty() { why } else { format!("{why}; last output: {excerpt}") })
+        Err(if excerpt.is_empty() { why } else { format!("{why}{LAST_OUTPUT}{excerpt}") })
     }
 
     /// Publishes readiness. Returns only when the process must be restarted, with the reason.
