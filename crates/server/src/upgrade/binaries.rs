@@ -20,6 +20,7 @@ use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
 use crate::config::Config;
+use crate::hosting::shim::own_binary;
 use crate::node::cluster::catalog_cache::replace;
 
 const SELECTION_FILE: &str = "selection.json";
@@ -182,11 +183,6 @@ impl Binaries {
 fn stored_hash(dir: &Path) -> Option<String> {
     let (dir, own) = (fs::canonicalize(dir).ok()?, std::env::current_exe().ok()?);
     own.parent()?.strip_prefix(dir).ok()?.to_str().filter(|name| is_hash(name)).map(str::to_owned)
-}
-
-/// On Linux this stays valid after a package manager has replaced the file.
-fn own_binary() -> io::Result<PathBuf> {
-    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
 
 fn copy_hashed(from: &Path, to: &mut dyn Write) -> io::Result<String> {

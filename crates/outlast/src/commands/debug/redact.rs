@@ -38,7 +38,9 @@ pub(super) fn json(name: &str, value: &mut Value) {
 /// Reduces every URL to its scheme and host, because webhook and signed URLs have secrets in their path or query.
 /// Also removes the output of a hosted service, which warnings and failed upgrades quote.
 pub(super) fn text(text: &str) -> String {
-    let text = text.split_once(LAST_OUTPUT).map_or_else(|| text.to_owned(), |(cause, _)| [cause, LAST_OUTPUT, REDACTED].concat());
+    let text = text
+        .split_once(LAST_OUTPUT)
+        .map_or_else(|| text.to_owned(), |(cause, _)| [cause, LAST_OUTPUT, REDACTED].concat());
     let word = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
         let (authority, path) = rest.split_once(['/', '?', '#']).unwrap_or((rest, ""));

@@ -5,15 +5,12 @@ mod faults;
 
 use serde_json::Value;
 
+use crate::backup::words;
 use crate::server::{Server, UNAVAILABLE};
 use crate::until::until;
 
 const USAGE: i32 = 2;
 const REFUSED: i32 = 5;
-
-fn words(command: &str) -> Vec<&str> {
-    command.split(' ').collect()
-}
 
 /// Runs a command, again while an election makes it unsafe, unavailable or unconfirmed.
 #[track_caller]

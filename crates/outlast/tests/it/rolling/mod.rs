@@ -5,12 +5,9 @@ mod services;
 
 use serde_json::Value;
 
+use crate::backup::words;
 use crate::server::Server;
 use crate::until::until;
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 /// Runs a command until it ends with `code` and prints `expected`. An election can make any single attempt fail.
 fn eventually(server: &Server, line: &str, code: i32, expected: &str) {

@@ -7,16 +7,13 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::backup::words;
 use crate::program::Program;
 use crate::server::Server;
 use crate::until::until_it_is;
 
 const ENABLED: (&str, &str) = ("OUTLAST_HOSTING__ENABLED", "true");
 const SAME_USER: (&str, &str) = ("OUTLAST_HOSTING__ALLOW_SAME_USER", "true");
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 fn run(server: &Server, line: &str) -> Value {
     server.ask(&words(line))

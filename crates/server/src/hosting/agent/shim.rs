@@ -49,12 +49,14 @@ pub(super) enum Exit {
     ShimLost,
 }
 
+/// The path of this binary. On Linux it stays valid after a package manager has replaced the file.
+pub(crate) fn own_binary() -> io::Result<PathBuf> {
+    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
+}
+
 /// This binary in shim mode, without the node's environment.
 pub(super) fn command() -> io::Result<Command> {
-    // This path still works after an upgrade has replaced the file.
-    let binary =
-        if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
-    let mut command = Command::new(binary);
+    let mut command = Command::new(own_binary()?);
     command.arg0("outlast").arg(ARGUMENT).env_clear();
     Ok(command)
 }

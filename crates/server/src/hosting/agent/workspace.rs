@@ -36,8 +36,9 @@ impl Workspace {
 
     /// Fails if the service's user could replace this directory or its entries with links, which the node would follow.
     pub(super) fn check_protected_from(&self, user: (u32, u32)) -> Result<(), String> {
-        let is_exposed =
-            |path: &&Path| path.metadata().is_ok_and(|it| can_replace_entries(user, (it.uid(), it.gid()), it.mode()));
+        let is_exposed = |path: &&Path| {
+            path.metadata().is_ok_and(|it| can_replace_entries(user, (it.uid(), it.gid()), it.mode()))
+        };
         let Some(path) = self.0.ancestors().find(is_exposed) else { return Ok(()) };
         Err(format!(
             "hosting.user can change {}; make hosting.directory and its parents writable only by root",

@@ -7,15 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use platform::{Disk, File, Lock, LockError, Mode};
 
-const BLOCK_BYTES: usize = 16 << 10;
+use super::lock;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+const BLOCK_BYTES: usize = 16 << 10;
 
 /// An in-memory [`Disk`] with a fixed capacity.
 #[derive(Debug)]
