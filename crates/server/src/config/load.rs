@@ -211,10 +211,13 @@ fn unknown(key: &str, origin: &Origin) -> Problem {
 /// Finds the setting intended by a variable with a single underscore (`HUBS_PARTITIONS`) or no section
 /// (`DATA_DIR`). Single words such as `OUTLAST_TIMEOUT` are left to other programs.
 fn meant(rest: &str) -> Option<&'static Setting> {
+    // The sections of 0.1.0. Adding one would stop servers that start today with, say, `OUTLAST_SECRET_FILE` set.
+    const SECTIONS: &str = "events grpc http hubs lease location log node peers placement runner security serving storage tls work";
     let rest = rest.to_lowercase();
     let is_meant = |key: &str| {
-        let name = key.split_once('.').map_or("", |(_, name)| name);
-        key.replace('.', "_") == rest || (name == rest && name.contains('_'))
+        let (section, name) = key.split_once('.').unwrap_or_default();
+        SECTIONS.split(' ').any(|it| it == section)
+            && (key.replace('.', "_") == rest || (name == rest && name.contains('_')))
     };
     SETTINGS.iter().find(|setting| setting.names().any(is_meant))
 }
@@ -341,7 +344,13 @@ mod tests {
 
     #[test]
     fn a_variable_with_too_few_underscores_is_an_error() {
-        let names = ["OUTLAST_HUBS_PARTITIONS", "OUTLAST_DATA_DIR", "OUTLAST_HUB", "OUTLAST_TIMEOUT"];
+        let names = [
+            "OUTLAST_HUBS_PARTITIONS",
+            "OUTLAST_DATA_DIR",
+            "OUTLAST_HUB",
+            "OUTLAST_TIMEOUT",
+            "OUTLAST_SECRET_FILE",
+        ];
         let loader =
             Loader::new(Profile::Serve).environment(names.map(|name| (name.to_owned(), "3".to_owned())));
         assert_eq!(
