@@ -156,7 +156,10 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
 
     // With a lease, a running owner stops by itself, until an operator overrides that.
     let north = Server::start_with(&store.0.join("north"), &[("OUTLAST_LINK__LEASE", "3s")]);
-    run(&north, &format!("link create orders --from {}", store.url()));
+    east.signal("STOP");
+    run(&north, &format!("link create orders --no-wait --from {}", store.url()));
+    refused(&north, "link failover orders --yes", "never accepted");
+    east.signal("CONT");
     wait_until_ready(&north, "standby");
     refused(&west, &format!("link create orders --from {}", store.url()), "already has a standby");
     store.set("down");

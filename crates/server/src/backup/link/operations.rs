@@ -281,6 +281,12 @@ impl BackupService {
         check_standby(link)?;
         let (Link { row, record, .. }, mut warnings) = (link, Vec::new());
         let (bucket, hub) = (self.bucket(&row.url)?, &row.hub);
+        if record.state() == State::Joining {
+            return Err(refused(format!(
+                "the owner has never accepted the link, so it would serve again if it returned; \
+                 run `outlast link delete {hub}`, then restore the hub from its backup"
+            )));
+        }
         if is_restored_elsewhere(&bucket, record).await? {
             return Err(BackupError::Superseded(hub.clone()));
         }
