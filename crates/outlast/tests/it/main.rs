@@ -10,6 +10,7 @@
 //! The explorer's test also needs `OUTLAST_CHROMIUM` and `OUTLAST_BROWSER` (where Playwright is installed).
 
 #![expect(clippy::print_stderr, reason = "what a failed test says about itself")]
+#![expect(clippy::unwrap_used, reason = "`allow-unwrap-in-tests` misses the helpers of an integration test")]
 
 mod api;
 mod backup;

@@ -68,7 +68,7 @@ impl<'a> Workload<'a> {
     pub(super) fn connect(server: &'a Server) -> Self {
         let runtime = Runtime::new().expect("a runtime starts");
         let (worker, client) = runtime.block_on(async {
-            let worker = Worker::new(&server.grpc()).orchestration(order).orchestration(child);
+            let worker = Worker::new(server.grpc()).orchestration(order).orchestration(child);
             let worker = worker.activity(measure).entity::<Counter>().start();
             (
                 worker.expect("the address is valid"),
@@ -137,6 +137,6 @@ impl<'a> Workload<'a> {
 
     /// Repeats a call while the cluster elects its leaders.
     fn call<T>(&self, call: impl AsyncFn(&Client) -> Result<T, Error>) -> T {
-        until(|| self.runtime.block_on(call(&self.client)).map_err(|error| error.to_string()))
+        until(move || self.runtime.block_on(call(&self.client)).map_err(|error| error.to_string()))
     }
 }
