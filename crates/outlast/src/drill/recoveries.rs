@@ -110,7 +110,7 @@ impl Run<'_> {
         self.skip("The time that an operator takes to notice and decide.");
         self.skip("The backups of your own hubs: check those with `outlast backup verify HUB`.");
         let safe = self.protect().await?;
-        // A node that creates hubs on first use would otherwise replace the removed hub with an empty one.
+        // The worker starts again afterwards, so that its reconnect backoff does not count as recovery time.
         self.workload.stop().await;
         self.workload.kill_worker(home);
         let since = Instant::now();

@@ -137,6 +137,12 @@ impl Node {
         validate(name)?;
         match self.open_known_hub(name).await {
             Err(HubError::NotFound(_)) if self.config.hubs.create_on_use => {
+                // A late call of a drill's worker must not bring back its removed scratch hub.
+                if catalog::drills::is_scratch_name(name)
+                    && self.drills(None).await?.drills.iter().any(|it| it.hub == name)
+                {
+                    return Err(HubError::NotFound(name.to_owned()));
+                }
                 // Each refusal would be a line of the audit log, and who uses a hub asks again and again.
                 if self.charter().await?.lock() == Lock::Locked {
                     return Err(HubError::Barred(catalog::Refusal::Locked));

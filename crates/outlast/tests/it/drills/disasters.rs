@@ -72,6 +72,9 @@ fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
         0
     );
     second.ask_until(&words("hub list"), |it| it["hubs"] == json!([]));
+    let hub = run(&second, "drill show 1")["hub"].as_str().unwrap().to_owned();
+    // This node creates other hubs on first use.
+    second.outlast(&["instance", "start", "late", "--hub", &hub]).failed_with(4);
     second.kill();
     says(server, "health show", "the node-loss drill last passed");
     has_metric(server, "outlast_drill_rto_seconds{kind=\"switchover\"}");
