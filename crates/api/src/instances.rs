@@ -455,7 +455,7 @@ pub struct InstanceQuery {
 #[into_params(parameter_in = Query)]
 pub struct WaitQuery {
     /// Seconds, or a duration such as `500ms`. Defaults to 30 seconds and is capped at `http.wait_max`.
-    #[param(example = "30", pattern = "^[0-9]{1,6}(ms|s)?$")]
+    #[param(example = "30", pattern = "^[0-9]{1,5}([0-9]?(ms|s)?|[.][0-9]{1,3}s?)$")]
     pub timeout: Option<String>,
 }
 

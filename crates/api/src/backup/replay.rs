@@ -67,6 +67,7 @@ pub struct ReplayRequest {
     pub archive: Option<String>,
     /// Selects what a failover lost, by the number of its receipt. Excludes `since`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = "uint64")]
     pub failover: Option<u64>,
     /// The task hub that receives the commands. By default the same one.
     #[serde(skip_serializing_if = "Option::is_none")]

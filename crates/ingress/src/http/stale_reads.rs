@@ -36,7 +36,11 @@ fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
 pub(super) struct AgeMax {
     /// Read from the node's local replica without contacting the leader. The value is the maximum staleness,
     /// such as `30s`, or `any`. The response reports the actual staleness in `as_of`.
-    #[param(rename = "Outlast-Age-Max", example = "30s", pattern = "^(any|[0-9]{1,6}(ms|s)?)$")]
+    #[param(
+        rename = "Outlast-Age-Max",
+        example = "30s",
+        pattern = "^(any|[0-9]{1,5}([0-9]?(ms|s)?|[.][0-9]{1,3}s?))$"
+    )]
     #[expect(dead_code, reason = "describes the header; `ReadMode` reads it")]
     age_max: Option<String>,
 }

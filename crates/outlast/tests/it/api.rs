@@ -24,7 +24,7 @@ const SEED: &str = "20261121";
 const EXAMPLES: &str = "8";
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Making up thousands of requests is work for minutes where other tests have the cores.
-const GENERATING: Duration = Duration::from_secs(600);
+const GENERATING: Duration = Duration::from_secs(1_200);
 /// Seconds after which a request hangs. No measure of speed: one of them creates a hub of hundreds of partitions, which
 /// takes thousands of syncs on a disk that other tests use too.
 const HANGS_AFTER: &str = "120";
