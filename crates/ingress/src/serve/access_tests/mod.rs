@@ -229,7 +229,10 @@ async fn ask(
         .replace("{service}", "web");
     let path = path.replace(['{', '}'], "");
     let query = if path.starts_with("/runtime") { format!("?taskHub={hub}") } else { String::new() };
-    send(http, (method, &(path + &query)), token, String::new()).await
+    // The body decides whether a transaction needs permission to write.
+    let write = r#"{"operations": [{"op": "enqueue", "queue": "q", "value": 1}]}"#;
+    let body = if path.ends_with("/transactions") { write } else { "" };
+    send(http, (method, &(path + &query)), token, body.to_owned()).await
 }
 
 async fn send(
