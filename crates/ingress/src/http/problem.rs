@@ -261,9 +261,18 @@ mod tests {
     #[test]
     fn every_refusal_of_a_request_has_a_status_of_its_own() {
         for code in codes::all().filter(|code| code.id.starts_with("OL-2")) {
-            let is_grpc_only = [codes::METADATA_INVALID, codes::MESSAGE_MISSING, codes::BACKEND_SERVICE, codes::DAPR_UNSUPPORTED].contains(code);
+            let is_grpc_only = [
+                codes::METADATA_INVALID,
+                codes::MESSAGE_MISSING,
+                codes::BACKEND_SERVICE,
+                codes::DAPR_UNSUPPORTED,
+            ]
+            .contains(code);
             let server_error = if *code == codes::OIDC_UNAVAILABLE { 503 } else { 501 };
-            assert!(is_grpc_only || status(code).is_client_error() || status(code).as_u16() == server_error, "{code}");
+            assert!(
+                is_grpc_only || status(code).is_client_error() || status(code).as_u16() == server_error,
+                "{code}"
+            );
         }
     }
 }

@@ -39,7 +39,7 @@ super::codes! { FAULT_CODES
     Warning DRILL_OVERDUE "OL-8111" "a drill is overdue" {
         "A kind of drill last passed more than `drills.interval` ago, or the cluster has accepted faults for that long without any drill."
         "The recovery has not been shown to work with today's nodes and settings."
-        "Run `outlast drill run KIND`."
+        "Run `outlast drill run`."
     }
     Warning DRILL_FAILED "OL-8112" "the last drill failed" {
         "The latest drill of a kind missed a pass mark."
