@@ -16,7 +16,7 @@ use crate::partition::messages::Unavailable;
 pub(super) async fn findings(node: &Node) -> Result<Vec<Finding>, Unavailable> {
     let is_unused = node.is_one_of_several() && node.known().borrow().charter.drills_version == 0;
     let all = if is_unused { Drills::default() } else { node.drills(None).await? };
-    let now = Timestamp::ZERO.plus(node.clock().wall());
+    let now = node.now();
     let active = all.faults.iter().filter(|it| it.is_active(now)).map(|it| {
         warning(
             &codes::FAULT_ACTIVE,
@@ -31,7 +31,7 @@ pub(super) async fn findings(node: &Node) -> Result<Vec<Finding>, Unavailable> {
 
 /// One warning for each kind of drill that has failed or is overdue.
 pub fn warnings(node: &Node, all: &Drills) -> Vec<Warning> {
-    let now = Timestamp::ZERO.plus(node.clock().wall());
+    let now = node.now();
     let founded = node.known().borrow().nodes.iter().map(|it| it.joined).min();
     evaluate(all, &node.config().faults, founded.unwrap_or(now), now)
 }

@@ -110,7 +110,7 @@ impl BackupService {
 
     /// The cluster's agreed time.
     pub fn now(&self) -> Timestamp {
-        Timestamp::ZERO.plus(self.node.clock().wall())
+        self.node.now()
     }
 
     /// Waits without polling until the cluster first enables a backup or starts a restore.

@@ -10,7 +10,7 @@ use engine::catalog::backup::{ChangeLink, LinkStep};
 use engine::catalog::drills::{Drill, DrillState, DrillStep, Drills};
 use engine::time::Timestamp;
 
-use super::{now, record, stop};
+use super::{record, stop};
 use crate::admin::drills::last_failure;
 use crate::backup::{BackupError, BackupService};
 use crate::node::Node;
@@ -65,14 +65,14 @@ async fn round(service: &BackupService) -> bool {
 
 async fn advance(service: &BackupService, all: &Drills, drill: &Drill) -> Result<(), BackupError> {
     let node = service.node();
-    if drill.is_abandoned(now(node)) {
+    if drill.is_abandoned(node.now()) {
         record(node, DrillStep::Abandon(drill.id), CALLER).await?;
     }
     if drill.is_running() {
         return Ok(());
     }
     for fault in &all.faults {
-        if fault.drill == drill.id && fault.is_active(now(node)) {
+        if fault.drill == drill.id && fault.is_active(node.now()) {
             Box::pin(stop(node, fault.id, CALLER)).await?;
         }
     }

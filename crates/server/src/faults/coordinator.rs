@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::agent::{self, Call, Status};
 use super::plan::{Cluster, Plan, validate};
-use super::{now, record};
+use super::record;
 use crate::admin::convert::time;
 use crate::backup::{BackupError, BackupService};
 use crate::node::Node;
@@ -71,7 +71,7 @@ pub async fn list(node: &Node) -> FaultList {
         tokio::join!(biased; broadcast(node, None), timeout(CATALOG_WAIT, Box::pin(node.drills(None))));
     let recorded = recorded.ok().and_then(Result::ok);
     let enforced = replies.values().flat_map(|it| it.active.iter().cloned());
-    let all = recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, now(node))).chain(enforced);
+    let all = recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, node.now())).chain(enforced);
     let faults: BTreeMap<u64, api::Fault> = all.map(|it| (it.id, it)).collect();
     let mut hosts = node.service_hosts();
     hosts.sort_by_key(|it| it.id != node.gateway().me());
@@ -140,10 +140,10 @@ pub async fn start(service: &BackupService, request: &NewFault, by: &str) -> Res
         drill: drill.ok_or_else(|| refused("its drill is not running".to_owned()))?,
         loses_data: request.kind.loses_data(),
         by: by.to_owned(),
-        started: now(node).into(),
+        started: node.now().into(),
         ..Fault::default()
     };
-    let described = describe(&fault, now(node));
+    let described = describe(&fault, node.now());
     if request.dry_run {
         return Ok(api::Fault { state: FaultState::Planned, ..described });
     }
@@ -198,7 +198,7 @@ async fn check_quorums(
     if node.upgrades().await?.iter().any(|it| it.is_active()) {
         return Err(not_now("an upgrade is running, and may stop another node at any time".to_owned()));
     }
-    let (mut sets, at) = (node.voter_sets(layout).await, now(node));
+    let (mut sets, at) = (node.voter_sets(layout).await, node.now());
     if let (FaultKind::PauseReplica, Some(hub)) = (request.kind, &request.hub) {
         sets.retain(|it| it.group.starts_with(&format!("partition {hub}/")));
     }
@@ -280,7 +280,7 @@ pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), BackupError> {
     let fault = records.faults.iter().find(|it| it.id == id);
     let fault = fault
         .ok_or_else(|| BackupError::Recorded(&codes::FAULT_NOT_FOUND, format!("there is no fault {id}")))?;
-    if !fault.is_active(now(node)) {
+    if !fault.is_active(node.now()) {
         return Ok(());
     }
     if !fault.enforcers.iter().all(|it| replies.contains_key(&NodeId(*it))) {

@@ -5,7 +5,7 @@ use engine::catalog::drills::{
     Drill, DrillState, DrillStep, Progress, REPORT_BYTES_MAX, StoredReport, UpdateDrill, is_scratch_name,
 };
 
-use super::{now, record};
+use super::record;
 use crate::admin::convert::time;
 use crate::admin::drills::warnings;
 use crate::backup::{BackupError, Location};
@@ -76,7 +76,7 @@ pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Dril
         let why = format!("drill {id} ({kind}, by {by}) is running; wait, or run `outlast drill abort {id}`");
         return if other.hub == hub { Ok(describe(other)) } else { Err(refused(why)) };
     }
-    if let Some(id) = all.faults.iter().find(|it| it.is_active(now(node))).map(|it| it.id) {
+    if let Some(id) = all.faults.iter().find(|it| it.is_active(node.now())).map(|it| it.id) {
         return Err(refused(format!("fault {id} is active; wait, or run `outlast fault stop {id}`")));
     }
     let drill = Drill {

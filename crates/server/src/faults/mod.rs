@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use engine::catalog::drills::DrillStep;
 use engine::catalog::{Refusal, Reply};
-use engine::time::Timestamp;
 
 pub use self::coordinator::{list, start, stop};
 use crate::backup::{BackupError, BackupService};
@@ -29,10 +28,6 @@ pub async fn run(service: Arc<BackupService>, grpc: Vec<String>, stop: impl Futu
         () = Box::pin(agent::serve(service.node(), grpc)) => {}
         () = Box::pin(cleanup::run(&service)) => {}
     }
-}
-
-fn now(node: &Node) -> Timestamp {
-    Timestamp::ZERO.plus(node.clock().wall())
 }
 
 /// Commits a step. Returns `false` if another change has overtaken it.

@@ -85,7 +85,7 @@ impl Node {
             LastAsked { position: position.unwrap_or_default(), at, hubs: hubs.clone(), placements, full }
         };
         placements.extend_from_slice(&asked.placements);
-        let now = Timestamp::ZERO.plus(self.clock().wall());
+        let now = self.now();
         let full = asked.full.iter().filter(|(_, until)| now < *until).map(|(node, _)| *node).collect();
         *last = position.map(|_| asked);
         let leaders = self.leaders(&placements);

@@ -9,7 +9,7 @@ use engine::catalog::upgrade::{Progress, UpdateUpgrade, Upgrade};
 
 use super::feed::Feed;
 use super::observe::observe;
-use super::{now, view};
+use super::view;
 use crate::node::access::audited;
 use crate::node::cluster::leases::steps::BY;
 use crate::node::{HubError, Node};
@@ -49,7 +49,7 @@ async fn drive(node: &Node) {
 
 async fn step(node: &Node, controller: &mut Controller, upgrade: &Upgrade) -> Result<(), HubError> {
     let seen = Box::pin(observe(node, upgrade)).await?;
-    if let Some(progress) = controller.step(upgrade, &seen, now(node)) {
+    if let Some(progress) = controller.step(upgrade, &seen, node.now()) {
         store(node, upgrade, progress, BY).await?;
     }
     Ok(())

@@ -5,7 +5,6 @@ use control::upgrade::Verdict;
 use engine::catalog::health::{self, Health, Kind};
 use engine::catalog::upgrade::{Policy, Stage, Upgrade};
 
-use super::now;
 use super::observe::member;
 use super::workload::{self, Scope};
 use crate::admin::lookup::hub_name;
@@ -49,7 +48,7 @@ pub(super) async fn first_error(
         hubs_percent: percent,
         partitions_percent: percent,
     };
-    let verdicts = health::judge(found, reports, tolerances, now(node));
+    let verdicts = health::judge(found, reports, tolerances, node.now());
     if verdicts.get(&health::Subject::from(Kind::Cluster)).is_none_or(|it| it.health != Health::Error) {
         return Ok(None);
     }

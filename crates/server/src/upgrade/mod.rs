@@ -16,14 +16,12 @@ mod start;
 mod view;
 mod workload;
 
-use engine::time::Timestamp;
-
 pub use self::driver::run;
 pub use self::gate::next_step;
 pub use self::requests::{finalize, intervene, show, status};
 pub use self::start::{upgrade_cluster, upgrade_service};
 use crate::admin::AdminError;
-use crate::node::{HubError, Node};
+use crate::node::HubError;
 use crate::observe::codes::Code;
 use crate::partition::messages::Unavailable;
 
@@ -54,8 +52,4 @@ impl From<AdminError> for UpgradeError {
     fn from(error: AdminError) -> Self {
         Self::Refused(error.code(), error.to_string())
     }
-}
-
-fn now(node: &Node) -> Timestamp {
-    Timestamp::ZERO.plus(node.platform().clock.wall())
 }

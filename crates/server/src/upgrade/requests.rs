@@ -6,7 +6,7 @@ use engine::catalog::upgrade::{Phase, Upgrade};
 use engine::catalog::{Lock, Refusal};
 
 use super::UpgradeError::Refused;
-use super::{UpgradeError, driver, now, observe, start, view};
+use super::{UpgradeError, driver, observe, start, view};
 use crate::admin::AdminError;
 use crate::node::{HubError, Node};
 use crate::observe::codes;
@@ -94,7 +94,7 @@ async fn submit(
     let title = view::title(&upgrade);
     let refused = |why: &str| Refused(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
     loop {
-        let progress = apply_request(&upgrade, request, by, now(node)).map_err(refused)?;
+        let progress = apply_request(&upgrade, request, by, node.now()).map_err(refused)?;
         if progress == upgrade.progress {
             return Ok(upgrade);
         }

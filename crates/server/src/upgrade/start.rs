@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 
 use super::UpgradeError::Refused;
 use super::workload::{self, Scope};
-use super::{UpgradeError, agent, health, now, observe, view};
+use super::{UpgradeError, agent, health, observe, view};
 use crate::admin::AdminError;
 use crate::admin::convert::parse_span;
 use crate::hosting;
@@ -194,7 +194,7 @@ async fn measure(
         ));
     }
     upgrade.baseline = workload::baseline(node, layout, scope).await?;
-    upgrade.began = now(node).into();
+    upgrade.began = node.now().into();
     (upgrade.progress.since, upgrade.progress.attempt) = (upgrade.began, upgrade.began);
     Ok(())
 }

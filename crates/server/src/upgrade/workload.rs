@@ -13,7 +13,6 @@ use engine::partition::StatusName;
 use engine::partition::search::{Period, Search};
 use engine::time::Timestamp;
 
-use super::now;
 use crate::dispatch::NeededKind;
 use crate::hosting;
 use crate::lists::{self, Place};
@@ -54,7 +53,7 @@ struct Sample {
 }
 
 pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Result<Baseline, Unavailable> {
-    let found = Box::pin(sample(node, layout, scope, now(node).minus(HOUR))).await?;
+    let found = Box::pin(sample(node, layout, scope, node.now().minus(HOUR))).await?;
     Ok(Baseline {
         failed_per_hour: found.failed,
         stuck: found.stuck,
@@ -68,7 +67,7 @@ pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Res
 pub(super) async fn evaluate(node: &Node, layout: &Layout, upgrade: &Upgrade, scope: &Scope) -> Verdict {
     let since = Timestamp::from(upgrade.progress.attempt);
     match Box::pin(sample(node, layout, scope, since)).await {
-        Ok(found) => compare(upgrade, &found, now(node).since(since)),
+        Ok(found) => compare(upgrade, &found, node.now().since(since)),
         Err(why) => Verdict::Unknown(format!("cannot count failed and stuck instances: {why}")),
     }
 }

@@ -14,6 +14,7 @@ use engine::serving::clocks::Clocks;
 use engine::serving::lease::{Heard, Lease};
 use engine::serving::seed::{Grant, Seed};
 use engine::serving::{Group, Lineages};
+use engine::time::Timestamp;
 use platform::Clock;
 use tokio::sync::Notify;
 
@@ -300,6 +301,11 @@ impl Node {
     /// clock is wrong.
     pub fn clock(&self) -> Arc<dyn Clock> {
         self.hearing.leasing.agreed_clock()
+    }
+
+    /// The cluster's agreed time.
+    pub(crate) fn now(&self) -> Timestamp {
+        Timestamp::ZERO.plus(self.clock().wall())
     }
 
     /// Whether [`Self::clock`] is confirmed by a quorum of seed nodes, or there is no other node to ask.

@@ -124,7 +124,7 @@ impl Node {
             tokio::time::sleep(INTERVAL).await;
             let (layout, peers) = (self.last_accepted_layout(), self.hearing.connected());
             let judged = self.judge_leaderless(&layout).await;
-            let now = (self.platform.clock.monotonic(), Timestamp::ZERO.plus(self.clock().wall()));
+            let now = (self.platform.clock.monotonic(), self.now());
             let before = self.outages.borrow().clone();
             // A missed report neither begins nor ends a quorum loss.
             let missing = judged.iter().filter(|(group, quorum)| {
