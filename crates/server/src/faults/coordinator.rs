@@ -114,6 +114,7 @@ pub async fn start(service: &BackupService, request: &NewFault, by: &str) -> Res
     }
     let cluster = Cluster { layout: &layout, me: node.gateway().me(), leases: &leases, hosts };
     let plan = cluster.plan(request).map_err(refused)?;
+    check_volatile(&layout, request)?;
     check_opt_in(node, &cluster, &plan).await?;
     Box::pin(check_quorums(node, &layout, request, &plan, &records)).await?;
     let hub = request.hub.clone().unwrap_or_default();
@@ -160,6 +161,18 @@ pub async fn start(service: &BackupService, request: &NewFault, by: &str) -> Res
         ));
     }
     Ok(described)
+}
+
+/// A single node is exempt from the quorum check, which protects volatile hubs in a cluster.
+fn check_volatile(layout: &Layout, request: &NewFault) -> Result<(), BackupError> {
+    let erases = request.kind == FaultKind::RestartNode && layout.nodes.len() == 1 && !request.force;
+    match layout.hubs.iter().find(|hub| erases && hub.volatile) {
+        Some(hub) => Err(refused(format!(
+            "restarting the only node erases the volatile hub {:?}; add --force to accept that",
+            hub.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 async fn check_opt_in(node: &Node, cluster: &Cluster<'_>, plan: &Plan) -> Result<(), BackupError> {

@@ -25,6 +25,7 @@ fn collections_work_from_the_cli_and_the_sdk_and_only_volatile_ones_are_lost_in_
     use_the_cli(&server);
     assert_eq!(run(&server, "hub create cache --partitions 1 --volatile")["volatile"], true);
     refused(&server, &format!("backup enable cache --to {}", file_url(&scratch.join("backup"))), "OL-8067");
+    refused(&server, "fault start restart-node --node local", "erases the volatile hub");
     refused(&server, "hub create huge --partitions 256 --volatile", "storage.volatile_bytes_max");
     let cache = store(&server, "cache");
     runtime.block_on(use_transactions(&cache.partition(0))).unwrap();
