@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::limits;
+pub use crate::text::Text;
 
 /// Why a string is not a valid id, as reported to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +66,7 @@ impl InstanceId {
         if text.is_empty() {
             return Err(InvalidId::Empty);
         }
-        // Nearly all ids are printable ASCII, and are parsed a dozen times for each step.
+        // Nearly all ids are printable ASCII.
         let is_plain = text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~'));
         if text.len() > limits::DERIVED_ID_BYTES_MAX {
             return Err(InvalidId::DerivedTooLong);
@@ -81,6 +82,11 @@ impl InstanceId {
         Self(Arc::from(text))
     }
 
+    /// Like [`Self::trusted`], without a copy.
+    pub(crate) fn shared(text: &Text) -> Self {
+        Self(text.0.clone().unwrap_or_default())
+    }
+
     /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -93,6 +99,12 @@ impl InstanceId {
         let hash = fmix64(fnv1a64(self.0.as_bytes()));
         let slot = hash % u64::from(partitions.max(1));
         PartitionId(u32::try_from(slot).unwrap_or(0))
+    }
+}
+
+impl From<&InstanceId> for Text {
+    fn from(id: &InstanceId) -> Self {
+        Self(Some(Arc::clone(&id.0)))
     }
 }
 

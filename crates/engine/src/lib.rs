@@ -22,4 +22,6 @@ pub mod payload;
 pub mod recovery;
 pub mod rows;
 pub mod serving;
+mod text;
 pub mod time;
+mod wire;

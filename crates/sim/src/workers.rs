@@ -221,7 +221,7 @@ fn activity(task: &ActivityTask, epoch: Epoch, number: u64, is_mended: bool) -> 
     let command = CompleteActivity {
         activity: task.key.clone(),
         epoch: token(epoch),
-        execution: task.execution.clone(),
+        execution: task.execution.to_string(),
         task: task.task,
         result,
         failure,

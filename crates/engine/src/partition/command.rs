@@ -12,6 +12,7 @@ pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
 use std::collections::BTreeMap;
 
 use crate::event::{Action, CodeVersion, FailureDetails, OrchestrationTraceContext, TraceContext};
+use crate::id::Text;
 use crate::partition::collections::Transact;
 pub use crate::partition::entities::command::*;
 use crate::partition::feed::command::{
@@ -398,10 +399,11 @@ pub struct CompleteActivities {
 
 /// Which scheduled activity: the entry that scheduled it and the count within that entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+#[prost(prost_path = "crate::text::codec")]
 pub struct ActivityKey {
     /// The instance that scheduled it.
     #[prost(string, tag = "1")]
-    pub instance: String,
+    pub instance: Text,
     /// [`crate::id::LogId::term`] of the scheduling entry.
     #[prost(uint64, tag = "2")]
     pub term: u64,

@@ -3,7 +3,7 @@
 //!
 //! Losing an effect is harmless: `outstanding` re-derives unfinished effects from state.
 
-use crate::id::{EntityId, InstanceId, LogId, PartitionId};
+use crate::id::{EntityId, InstanceId, LogId, PartitionId, Text};
 use crate::partition::StatusName;
 use crate::partition::command::{ActivityKey, Command};
 use crate::time::Timestamp;
@@ -26,9 +26,9 @@ pub enum Effect {
         /// The instance.
         instance: InstanceId,
         /// Its orchestration's name, to find a worker.
-        name: String,
+        name: Text,
         /// Its version; empty where it has none.
-        version: String,
+        version: Text,
     },
     /// An activity to hand to a worker: [`Durability::Committed`], or [`Durability::Proposed`] where the
     /// hub is speculative.
@@ -36,9 +36,9 @@ pub enum Effect {
         /// Identifies the scheduled activity.
         activity: ActivityKey,
         /// Its name, to find a worker.
-        name: String,
+        name: Text,
         /// Its version, or its orchestration's where it has none: for matching only.
-        version: String,
+        version: Text,
     },
     /// An entity has operations to hand to a worker: [`Durability::Proposed`]. Offered again after
     /// each batch that leaves something in the mailbox.

@@ -186,7 +186,7 @@ fn owners(page: &[(Key, Bytes)]) -> (Vec<String>, Option<Key>) {
 fn rebuild(room: WorkTable, key: &Key, bytes: &Bytes) -> Option<Effect> {
     match room {
         WorkTable::Turns | WorkTable::Batches => None,
-        WorkTable::Activities => decode::<ActivityRow>(bytes).offer(keys::task_of(key)?),
+        WorkTable::Activities => Some(decode::<ActivityRow>(bytes).offer(keys::task_of(key)?)),
         WorkTable::Timers => Some(Effect::WakeAt(decode::<DueRow>(bytes).due.into())),
         WorkTable::Scheduled => Some(Effect::WakeAt(decode::<ScheduledRow>(bytes).due.into())),
         WorkTable::IdlePayloads => Some(Effect::WakeAt(decode::<IdleRow>(bytes).until.into())),

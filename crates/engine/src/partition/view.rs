@@ -10,7 +10,7 @@ use prost::Message as _;
 use crate::event::{
     EventKind, FailureDetails, HistoryEvent, OrchestrationTraceContext, OrchestratorStarted, TraceContext,
 };
-use crate::id::{Epoch, InstanceId, LeaseEpoch, Lineage, LogId, PartitionId};
+use crate::id::{Epoch, InstanceId, LeaseEpoch, Lineage, LogId, PartitionId, Text};
 use crate::limits;
 use crate::partition::command::{ActivityKey, Message, Parent};
 pub use crate::partition::entities::view::*;
@@ -39,7 +39,7 @@ pub struct Turn {
     /// The instance.
     pub instance: InstanceId,
     /// Its execution.
-    pub execution: String,
+    pub execution: Text,
     /// The turn's number in the execution, from 1.
     pub turn: u64,
     /// The orchestration's clock in this turn: the time of its `OrchestratorStarted`.
@@ -49,9 +49,9 @@ pub struct Turn {
     /// How many inbox events the turn is given; goes back in the completion.
     pub delivered: u32,
     /// Its orchestration's name.
-    pub name: String,
+    pub name: Text,
     /// Its version.
-    pub version: Option<String>,
+    pub version: Option<Text>,
     /// Committed events as stored: concatenated they are the encoding of
     /// `OrchestratorRequest.pastEvents`.
     pub past: Vec<Bytes>,
@@ -77,11 +77,11 @@ pub struct ActivityTask {
     /// The orchestration's own number for it.
     pub task: i32,
     /// The execution that scheduled it.
-    pub execution: String,
+    pub execution: Text,
     /// Its name.
-    pub name: String,
+    pub name: Text,
     /// Its own version.
-    pub version: Option<String>,
+    pub version: Option<Text>,
     /// JSON text.
     pub input: Option<String>,
     /// User-defined key-value tags.
@@ -364,11 +364,9 @@ fn inbox_page(tx: &Transaction, instance: &Instance, room: usize) -> Loaded<(u32
 pub fn activity(rows: &WorkingSet, key: &ActivityKey) -> Result<Option<ActivityTask>, Needs> {
     let tx = Transaction::new(rows);
     let task = key.task();
-    let instance = match InstanceId::parse(&key.instance) {
-        Ok(id) => tx.kept::<InstanceRow>(&keys::instance(&id))?.map(|row| Instance::from_row(id, row)),
-        Err(_) => None,
-    };
-    let current = match instance.filter(|instance| !instance.is_ended()).map(|instance| instance.row.number) {
+    let instance = tx.kept::<InstanceRow>(&keys::instance(&key.instance_id()))?;
+    let open = instance.filter(|row| row.status.as_ref().and_then(Status::ended_at).is_none());
+    let current = match open.map(|row| row.number) {
         Some(number) => tx.kept::<ActivityRow>(&keys::activity(number, task))?.map(|row| (number, row)),
         None => None,
     };
@@ -436,9 +434,9 @@ pub(super) fn bare(instance: &Instance) -> InstanceView {
     let time = |moment: Option<crate::partition::command::Moment>| moment.map(Timestamp::from);
     InstanceView {
         instance: instance.id.clone(),
-        name: row.name.clone(),
-        version: row.version.clone(),
-        execution: row.execution.clone(),
+        name: row.name.as_str().to_owned(),
+        version: row.version.as_deref().map(str::to_owned),
+        execution: row.execution.as_str().to_owned(),
         status: status.shown(),
         waiting: Waiting::of(instance),
         terminating: matches!(status, Status::Terminating(_)),
@@ -555,7 +553,7 @@ pub fn history(
     let next = (chunk < chunks).then(|| (u64::from(chunk) << 32) | u64::try_from(skip).unwrap_or(0));
     let events = events_in_full(&tx, events)?.into_iter().zip(visible);
     let events = events.map(|(event, visible)| RecordedEvent { event, visible }).collect();
-    Ok(Some(HistoryPage { execution: row.execution.clone(), events, next }))
+    Ok(Some(HistoryPage { execution: row.execution.as_str().to_owned(), events, next }))
 }
 
 /// Messages for `to` after number `after`, with their numbers.

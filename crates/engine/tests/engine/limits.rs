@@ -42,8 +42,11 @@ fn fan_out_cost(width: i32) -> (usize, usize) {
     let passes = machine.rounds_of(&command);
     let (effects, writes) = machine.apply(command);
     let mut written = bytes(writes);
-    let template =
-        CompleteActivity { execution: first.execution, epoch: machine.epoch(), ..Default::default() };
+    let template = CompleteActivity {
+        execution: first.execution.to_string(),
+        epoch: machine.epoch(),
+        ..Default::default()
+    };
     let results = effects.into_iter().filter_map(|effect| {
         let Effect::OfferActivity { activity, .. } = effect else { return None };
         Some(CompleteActivity { activity, ..template.clone() })

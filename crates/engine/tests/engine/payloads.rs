@@ -108,7 +108,7 @@ pub(crate) fn answer(machine: &mut Machine, turn: &view::Turn, actions: Vec<Acti
 pub(crate) fn completion(machine: &Machine, turn: &view::Turn, actions: Vec<Action>) -> Command {
     Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: turn.instance.as_str().to_owned(),
-        execution: turn.execution.clone(),
+        execution: turn.execution.to_string(),
         epoch: machine.epoch(),
         turn: turn.turn,
         started_at: turn.started_at.into(),
@@ -148,14 +148,19 @@ fn hello() -> Vec<(usize, usize)> {
     let mut count = |writes: &WriteSet| told.push((writes.len(), bytes_of(writes)));
     count(&machine.apply(start("hello", "\"world\"")).1);
     let first = turn(&mut machine, &id, 4 << 20);
-    let task = ScheduleTask { name: "greet".to_owned(), input: first.version.clone(), ..Default::default() };
+    let task = ScheduleTask {
+        name: "greet".to_owned(),
+        input: first.version.clone().map(String::from),
+        ..Default::default()
+    };
     count(&answer(&mut machine, &first, vec![Action { id: 1, kind: Some(ActionKind::ScheduleTask(task)) }]));
     let Some(Effect::OfferActivity { activity, .. }) =
         machine.outstanding().into_iter().find(|effect| matches!(effect, Effect::OfferActivity { .. }))
     else {
         panic!("an activity")
     };
-    let (epoch, execution, result) = (machine.epoch(), first.execution, Some("\"Hello\"".to_owned()));
+    let (epoch, execution, result) =
+        (machine.epoch(), first.execution.to_string(), Some("\"Hello\"".to_owned()));
     let outcome =
         CompleteActivity { activity, epoch, execution, task: 1, result, ..CompleteActivity::default() };
     count(&machine.apply(Command::CompleteActivity(outcome)).1);

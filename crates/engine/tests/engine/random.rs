@@ -201,7 +201,7 @@ impl World {
         Some(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
             lock_way: LockWay::FromOrchestration.into(),
             instance: turn.instance.as_str().to_owned(),
-            execution: turn.execution,
+            execution: turn.execution.to_string(),
             epoch: self.kept.epoch(),
             turn: turn.turn,
             started_at: turn.started_at.into(),
@@ -224,7 +224,7 @@ impl World {
         Some(Command::CompleteActivity(CompleteActivity {
             activity: key,
             epoch: self.kept.epoch(),
-            execution: task.execution,
+            execution: task.execution.to_string(),
             task: task.task,
             result: self.text(),
             failure,
@@ -309,7 +309,7 @@ impl World {
         let id = InstanceId::parse(self.dice.pick::<&str>(&IDS)).unwrap();
         let view = self.kept.ask(|rows| view::instance(rows, &id, true))?;
         let activity = if self.dice.chance(50) { self.activities.last().cloned() } else { None };
-        let instance = activity.as_ref().map_or(id.as_str().to_owned(), |key| key.instance.clone());
+        let instance = activity.as_ref().map_or(id.as_str().to_owned(), |key| key.instance.to_string());
         let execution = view.execution;
         Some(Command::MarkStuck(MarkStuck { instance, execution, activity, reason: "no worker".to_owned() }))
     }
@@ -460,7 +460,7 @@ impl World {
                 let Some(task) = self.kept.ask(|rows| view::activity(rows, activity)) else { return };
                 let epoch = self.kept.epoch();
                 let activity = activity.clone();
-                let (execution, task) = (task.execution, task.task);
+                let (execution, task) = (task.execution.to_string(), task.task);
                 let outcome =
                     CompleteActivity { activity, epoch, execution, task, ..CompleteActivity::default() };
                 self.apply(Command::CompleteActivity(outcome));
@@ -568,7 +568,7 @@ fn a_fan_out_of_ten_thousand_is_linear() {
         let turn = machine.ask(|rows| view::turn(rows, &id, epoch, now, 4 << 20)).unwrap();
         let command = CompleteOrchestrationTurn {
             instance: "fan".to_owned(),
-            execution: turn.execution,
+            execution: turn.execution.to_string(),
             epoch: machine.epoch(),
             turn: turn.turn,
             started_at: turn.started_at.into(),

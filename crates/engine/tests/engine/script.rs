@@ -138,7 +138,7 @@ impl Script {
                 let task = self.machine.ask(|rows| view::activity(rows, activity));
                 if let Some(task) = task {
                     let epoch = self.machine.epoch();
-                    self.activities.push((activity.clone(), task.task, task.execution, epoch));
+                    self.activities.push((activity.clone(), task.task, task.execution.to_string(), epoch));
                 }
             }
             Effect::FollowUp(command) => self.follow_ups.push(*command.clone()),
@@ -265,7 +265,7 @@ impl Script {
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
             lock_way: words.get("way").map_or(LockWay::Straight, |_| LockWay::FromOrchestration).into(),
             instance: words.id().to_owned(),
-            execution: turn.execution,
+            execution: turn.execution.to_string(),
             epoch,
             turn: turn.turn,
             started_at: turn.started_at.into(),

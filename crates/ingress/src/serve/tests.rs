@@ -469,7 +469,7 @@ async fn a_partition_that_cannot_read_its_log_stops_alone() {
         inner_failure: Some(Box::new(inner)),
         ..FailureDetails::default()
     });
-    let activity = ActivityKey { instance: lost.as_str().to_owned(), ..ActivityKey::default() };
+    let activity = ActivityKey { instance: lost.as_str().into(), ..ActivityKey::default() };
     let outcome = CompleteActivity { activity, failure: Some(deep), ..CompleteActivity::default() };
     hub.ask(&lost, Command::CompleteActivity(outcome)).await.expect("it is in the log");
     disk.restart(platform::fault::Restart::ProcessKilled);

@@ -252,11 +252,11 @@ impl EffectExecutor {
             // The catalog has no work, no peers and no watchers.
             (_, None) => {}
             (Perform::OfferTurn { instance, name, version }, Some(hub)) => {
-                let work = Work::Turn { instance };
+                let (work, name, version) = (Work::Turn { instance }, name.into(), version.into());
                 self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
             }
             (Perform::OfferActivity { activity, name, version }, Some(hub)) => {
-                let work = Work::Activity { key: activity };
+                let (work, name, version) = (Work::Activity { key: activity }, name.into(), version.into());
                 self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
             }
             (Perform::OfferBatch(entity), Some(hub)) => {

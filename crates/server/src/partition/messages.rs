@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::event::{Action, ActionKind};
-use engine::id::{EntityId, Epoch, InstanceId, PartitionId};
+use engine::id::{EntityId, Epoch, InstanceId, PartitionId, Text};
 use engine::partition::StatusName;
 use engine::partition::command::{ActivityKey, CompleteActivity, ReceiveMessages, StorePayload};
 use engine::partition::effect::{Durability, Growth, Reply};
@@ -299,18 +299,18 @@ pub enum Perform {
         /// The instance.
         instance: InstanceId,
         /// Its name.
-        name: String,
+        name: Text,
         /// Its version, or empty.
-        version: String,
+        version: Text,
     },
     /// Offer an activity to workers.
     OfferActivity {
         /// Identifies the scheduled activity.
         activity: ActivityKey,
         /// Its name.
-        name: String,
+        name: Text,
         /// Its version, or empty.
-        version: String,
+        version: Text,
     },
     /// Offer an entity's batch to workers.
     OfferBatch(EntityId),

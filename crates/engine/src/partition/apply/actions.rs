@@ -227,7 +227,7 @@ fn schedule_task(state: &mut State, instance: &mut Instance, step: &mut Step, ac
         tags: action.tags.clone(),
     };
     step.addition.push(&confirmation(state.at, step.id, EventKind::TaskScheduled(scheduled)));
-    state.open_activity(instance, step.listener, step.id, action.clone());
+    state.open_activity(instance, step.listener, step.id, action);
 }
 
 fn create_timer(state: &mut State, instance: &mut Instance, step: &mut Step, action: &CreateTimer) {
@@ -310,9 +310,9 @@ fn start_child(
     let task = state.next_task();
     let parent = Parent {
         instance: instance.id.as_str().to_owned(),
-        execution: instance.row.execution.clone(),
-        name: instance.row.name.clone(),
-        version: instance.row.version.clone(),
+        execution: instance.row.execution.as_str().to_owned(),
+        name: instance.row.name.as_str().to_owned(),
+        version: instance.row.version.as_deref().map(str::to_owned),
         task: step.id,
         term: task.by.term,
         index: task.by.index,

@@ -50,10 +50,12 @@ fn settle(state: &mut State, recorded: &mut Option<Recorded>, command: &Complete
     if command.epoch.lineage != state.meta.lineage {
         return stale;
     }
-    let (task, id) = (command.activity.task(), &command.activity.instance);
+    let (task, id) = (command.activity.task(), command.activity.instance.as_str());
     if recorded.as_ref().is_none_or(|recorded| recorded.instance.id.as_str() != id) {
         write(state, recorded.take())?;
-        *recorded = state.instance_named(id)?.map(|instance| Recorded { instance, changed: false });
+        *recorded = state
+            .instance(&command.activity.instance_id())?
+            .map(|instance| Recorded { instance, changed: false });
     }
     let current = recorded.as_mut().filter(|Recorded { instance, .. }| {
         !instance.is_ended() && instance.row.execution == command.execution

@@ -22,7 +22,7 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     let Some(mut instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::StaleWorkItem));
     };
-    let answered = AnsweredTurn::of(command);
+    let answered = AnsweredTurn::of(command, &instance.row.execution);
     if instance.row.answered.as_ref() == Some(&answered) {
         return Ok(Reply::Unchanged);
     }

@@ -28,7 +28,7 @@ pub(super) fn apply(
     let execution = task.execution(&instance.row.execution);
     state.begin_execution(&mut instance, execution);
     if complete.new_version.is_some() {
-        instance.row.version = complete.new_version;
+        instance.row.version = complete.new_version.map(Into::into);
     }
     if !complete.tags.is_empty() {
         instance.row.tags = complete.tags;

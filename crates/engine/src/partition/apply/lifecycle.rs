@@ -61,8 +61,8 @@ pub(super) fn execution_started(
 ) -> crate::event::HistoryEvent {
     let row = &instance.row;
     let started = ExecutionStarted {
-        name: row.name.clone(),
-        version: row.version.clone(),
+        name: row.name.as_str().to_owned(),
+        version: row.version.as_deref().map(str::to_owned),
         input,
         orchestration_instance: Some(orchestration_instance(instance)),
         parent_instance: row.parent.as_deref().map(parent_info),
@@ -78,7 +78,7 @@ pub(super) fn execution_started(
 pub(super) fn orchestration_instance(instance: &Instance) -> OrchestrationInstance {
     OrchestrationInstance {
         instance_id: instance.id.as_str().to_owned(),
-        execution_id: Some(instance.row.execution.clone()),
+        execution_id: Some(instance.row.execution.as_str().to_owned()),
     }
 }
 

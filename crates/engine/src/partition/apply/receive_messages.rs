@@ -122,9 +122,9 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         lifecycle::remove(state, &existing, if inherits { Reach::Bequeathed } else { Reach::Instance })?;
     }
     let birth = Birth {
-        name: message.name.clone(),
-        version: message.version.clone(),
-        execution: message.execution.clone(),
+        name: message.name.as_str().into(),
+        version: message.version.as_deref().map(Into::into),
+        execution: message.execution.as_str().into(),
         tags: message.tags.clone(),
         trace: message.trace.clone(),
         parent: Some(message.parent.clone()),

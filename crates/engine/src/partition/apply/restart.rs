@@ -24,7 +24,7 @@ pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
     let birth = Birth {
         name: ended.row.name.clone(),
         version: ended.row.version.clone(),
-        execution: command.execution.clone(),
+        execution: command.execution.as_str().into(),
         tags: ended.row.tags.clone(),
         trace: ended.row.trace.as_deref().cloned(),
         parent: None,

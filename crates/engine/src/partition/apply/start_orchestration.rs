@@ -28,9 +28,9 @@ pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<R
         replace(state, existing)?;
     }
     let birth = Birth {
-        name: command.name.clone(),
-        version: command.version.clone(),
-        execution: command.execution.clone(),
+        name: command.name.as_str().into(),
+        version: command.version.as_deref().map(Into::into),
+        execution: command.execution.as_str().into(),
         tags: command.tags.clone(),
         trace: command.trace.clone(),
         parent: None,

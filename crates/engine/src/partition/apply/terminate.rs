@@ -83,7 +83,8 @@ fn ask(state: &mut State, instance: &mut Instance, output: Option<String>, recur
 /// ends, so each generation would otherwise wait in turn while the last kept spawning more.
 pub(super) fn hasten_for_descendants(state: &mut State, instance: &Instance) {
     if matches!(instance.status(), Status::Terminating(asked) if asked.recursive) && instance.has_children() {
-        let (instance, execution) = (instance.id.as_str().to_owned(), instance.row.execution.clone());
+        let (instance, execution) =
+            (instance.id.as_str().to_owned(), instance.row.execution.as_str().to_owned());
         state.effect(Effect::follow_up(Command::ForceTerminate(ForceTerminate { instance, execution })));
     }
 }

@@ -25,9 +25,9 @@ impl State<'_> {
             what: what.into(),
             at: self.at.into(),
             instance: instance.id.as_str().to_owned(),
-            execution: row.execution.clone(),
-            name: row.name.clone(),
-            version: row.version.clone(),
+            execution: row.execution.as_str().to_owned(),
+            name: row.name.as_str().to_owned(),
+            version: row.version.as_deref().map(str::to_owned),
             reason: shortened(reason),
             lease: None,
         })

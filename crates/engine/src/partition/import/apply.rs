@@ -93,9 +93,9 @@ fn ending(status: StatusName) -> Option<Ending> {
 
 fn create(state: &mut State, id: &InstanceId, exported: &ExportedInstance) -> Loaded<Instance> {
     let birth = Birth {
-        name: exported.name.clone(),
-        version: exported.version.clone(),
-        execution: state.next_task().execution(&exported.execution),
+        name: exported.name.as_str().into(),
+        version: exported.version.as_deref().map(Into::into),
+        execution: state.next_task().execution(&exported.execution).into(),
         tags: exported.tags.clone(),
         trace: exported.trace.clone(),
         parent: exported.parent.clone(),
@@ -183,7 +183,7 @@ pub(crate) fn schedule_deferred(state: &mut State, instance: &mut Instance) -> L
             tags: task.tags,
             parent_trace_context: task.parent_trace_context,
         };
-        state.open_activity(instance, Listener::Execution, id, action);
+        state.open_activity(instance, Listener::Execution, id, &action);
     }
     Ok(())
 }

@@ -84,9 +84,9 @@ fn export_instance(state: &State, instance: &Instance) -> Loaded<ExportedInstanc
         outlives_execution: false,
     };
     Ok(ExportedInstance {
-        name: row.name.clone(),
-        version: row.version.clone(),
-        execution: row.execution.clone(),
+        name: row.name.as_str().to_owned(),
+        version: row.version.as_deref().map(str::to_owned),
+        execution: row.execution.as_str().to_owned(),
         tags: row.tags.clone(),
         parent: row.parent.as_deref().cloned(),
         trace: row.trace.as_deref().cloned(),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{ScheduleTask, TraceContext};
-use crate::id::{InstanceId, LogId};
+use crate::id::{InstanceId, LogId, Text};
 use crate::partition::command::ActivityKey;
 use crate::partition::effect::Effect;
 use crate::partition::state::State;
@@ -30,22 +30,24 @@ pub(crate) enum Listener {
 }
 
 /// The stored row.
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Debug, Clone, PartialEq, prost::Message)]
+#[prost(prost_path = "crate::text::codec")]
+#[prost(skip_debug)]
 pub(crate) struct ActivityRow {
     #[prost(string, tag = "1")]
-    pub(crate) instance: String,
+    pub(crate) instance: Text,
     #[prost(string, tag = "2")]
-    pub(crate) execution: String,
+    pub(crate) execution: Text,
     /// The scheduling action's id.
     #[prost(int32, tag = "3")]
     pub(crate) task: i32,
     #[prost(string, tag = "4")]
-    pub(crate) name: String,
+    pub(crate) name: Text,
     #[prost(string, optional, tag = "5")]
-    pub(crate) version: Option<String>,
+    pub(crate) version: Option<Text>,
     /// The version to find a worker by: its own, or its orchestration's.
     #[prost(string, tag = "6")]
-    pub(crate) offered_version: String,
+    pub(crate) offered_version: Text,
     #[prost(btree_map = "string, string", tag = "7")]
     pub(crate) tags: BTreeMap<String, String>,
     #[prost(message, optional, tag = "8")]
@@ -60,13 +62,13 @@ pub(crate) struct ActivityRow {
 impl Row for ActivityRow {}
 
 impl ActivityKey {
-    pub(crate) fn of(instance: &str, task: TaskKey) -> Self {
-        Self {
-            instance: instance.to_owned(),
-            term: task.by.term,
-            index: task.by.index,
-            ordinal: task.ordinal,
-        }
+    /// The id to look its instance up by. It is not validated again.
+    pub fn instance_id(&self) -> InstanceId {
+        InstanceId::shared(&self.instance)
+    }
+
+    pub(crate) fn of(instance: &Text, task: TaskKey) -> Self {
+        Self { instance: instance.clone(), term: task.by.term, index: task.by.index, ordinal: task.ordinal }
     }
 
     pub(crate) fn task(&self) -> TaskKey {
@@ -75,13 +77,12 @@ impl ActivityKey {
 }
 
 impl ActivityRow {
-    /// `None` where the stored instance is no id, which no entry can have written.
-    pub(crate) fn offer(&self, task: TaskKey) -> Option<Effect> {
-        InstanceId::parse(&self.instance).ok().map(|_| Effect::OfferActivity {
+    pub(crate) fn offer(&self, task: TaskKey) -> Effect {
+        Effect::OfferActivity {
             activity: ActivityKey::of(&self.instance, task),
             name: self.name.clone(),
             version: self.offered_version.clone(),
-        })
+        }
     }
 }
 
@@ -92,7 +93,7 @@ impl State<'_> {
         instance: &mut Instance,
         listener: Listener,
         id: i32,
-        action: ScheduleTask,
+        action: &ScheduleTask,
     ) {
         let task = self.next_task();
         let number = match listener {
@@ -100,33 +101,28 @@ impl State<'_> {
             Listener::Nobody => DETACHED,
         };
         let apart = action.input.as_ref().is_some_and(|input| input.len() > INLINE_INPUT_BYTES);
-        let orchestration = instance.row.version.clone().unwrap_or_default();
-        let mut row = ActivityRow {
-            instance: instance.id.as_str().to_owned(),
+        let version = action.version.as_deref().map(Text::from);
+        let offered =
+            version.as_ref().filter(|version| !version.is_empty()).or(instance.row.version.as_ref());
+        let row = Cached::from(ActivityRow {
+            instance: Text::from(&instance.id),
             execution: instance.row.execution.clone(),
             task: id,
-            name: action.name,
-            offered_version: action
-                .version
-                .clone()
-                .filter(|version| !version.is_empty())
-                .unwrap_or(orchestration),
-            version: action.version,
-            tags: action.tags,
-            trace: action.parent_trace_context,
-            input: action.input,
+            name: action.name.as_str().into(),
+            offered_version: offered.cloned().unwrap_or_default(),
+            version,
+            tags: action.tags.clone(),
+            trace: action.parent_trace_context.clone(),
+            input: if apart { None } else { action.input.clone() },
             input_apart: apart,
-        };
+        });
         if apart {
-            let input = ValueRow { text: row.input.take(), failure: None };
+            let input = ValueRow { text: action.input.clone(), failure: None };
             self.tx.insert(keys::activity_input(number, task), &input);
         }
-        let row = Cached::from(row);
         self.tx.insert_kept(keys::activity(number, task), &row);
         instance.row.open_activities += u32::from(listener == Listener::Execution);
-        if let Some(effect) = row.offer(task) {
-            self.effect(effect);
-        }
+        self.effect(row.offer(task));
     }
 
     /// The task, if it is still open in the present execution.

@@ -6,27 +6,29 @@
 use std::collections::BTreeMap;
 
 use crate::event::{OrchestrationTraceContext, TraceContext};
-use crate::id::{InstanceId, LogId};
+use crate::id::{InstanceId, LogId, Text};
 use crate::partition::command::{CompleteOrchestrationTurn, Moment, Parent};
 use crate::partition::effect::Effect;
 use crate::partition::state::history::HistoryHead;
 use crate::partition::state::queue::QueueHead;
-use crate::partition::state::status::{Ending, Status};
+use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::{State, keys};
 use crate::rows::{Cached, Loaded, Row};
 use crate::time::Timestamp;
 
-/// The stored row. Each entry about the instance copies it, so what is large and often absent is in a box.
-#[derive(Clone, PartialEq, prost::Message)]
+/// The stored row. Each entry about the instance copies it, so strings are shared and rare large fields are boxed.
+#[derive(Debug, Clone, PartialEq, prost::Message)]
+#[prost(prost_path = "crate::text::codec")]
+#[prost(skip_debug)]
 #[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub(crate) struct InstanceRow {
     #[prost(string, tag = "1")]
-    pub(crate) name: String,
+    pub(crate) name: Text,
     #[prost(string, optional, tag = "2")]
-    pub(crate) version: Option<String>,
+    pub(crate) version: Option<Text>,
     /// 32 hex digits; another after each continue-as-new.
     #[prost(string, tag = "3")]
-    pub(crate) execution: String,
+    pub(crate) execution: Text,
     /// Names the rows of this execution. Invariant: never used before.
     #[prost(uint64, tag = "4")]
     pub(crate) number: u64,
@@ -82,7 +84,7 @@ pub(crate) struct InstanceRow {
     pub(crate) start_timer: bool,
     /// The first execution, where others have followed it: a start that is sent again names it.
     #[prost(string, optional, tag = "26")]
-    first_execution: Option<String>,
+    first_execution: Option<Text>,
     /// Names the children of the executions before this one; 0: there were none. Never changes then.
     #[prost(uint64, tag = "27")]
     pub(crate) family: u64,
@@ -130,9 +132,10 @@ impl OpenSection {
 
 /// The token of the last accepted answer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(prost_path = "crate::text::codec")]
 pub(crate) struct AnsweredTurn {
     #[prost(string, tag = "1")]
-    execution: String,
+    execution: Text,
     #[prost(uint64, tag = "2")]
     turn: u64,
     #[prost(message, required, tag = "3")]
@@ -146,9 +149,11 @@ pub(crate) struct AnsweredTurn {
 }
 
 impl AnsweredTurn {
-    pub(crate) fn of(command: &CompleteOrchestrationTurn) -> Self {
+    /// Shares the `current` execution id if the command names it.
+    pub(crate) fn of(command: &CompleteOrchestrationTurn, current: &Text) -> Self {
+        let execution = command.execution.as_str();
         Self {
-            execution: command.execution.clone(),
+            execution: if current.as_str() == execution { current.clone() } else { execution.into() },
             turn: command.turn,
             started_at: command.started_at,
             delivered: command.delivered,
@@ -161,9 +166,9 @@ impl AnsweredTurn {
 /// What a new instance is made of.
 #[derive(Debug, Clone)]
 pub(crate) struct Birth {
-    pub(crate) name: String,
-    pub(crate) version: Option<String>,
-    pub(crate) execution: String,
+    pub(crate) name: Text,
+    pub(crate) version: Option<Text>,
+    pub(crate) execution: Text,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) trace: Option<TraceContext>,
     pub(crate) parent: Option<Parent>,
@@ -176,12 +181,25 @@ pub(crate) struct Instance {
     pub(crate) id: InstanceId,
     pub(crate) row: Cached<InstanceRow>,
     /// The status the counts hold it under; `None` for one that is not stored yet.
-    counted: Option<Status>,
+    counted: Option<Counted>,
+}
+
+/// The part of a status that counts and indexes depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Counted {
+    name: StatusName,
+    is_stuck: bool,
+}
+
+impl Counted {
+    fn of(status: &Status) -> Self {
+        Self { name: status.shown(), is_stuck: matches!(status, Status::Stuck(_)) }
+    }
 }
 
 impl Instance {
     pub(crate) fn from_row(id: InstanceId, row: Cached<InstanceRow>) -> Self {
-        let counted = row.status.clone();
+        let counted = row.status.as_ref().map(Counted::of);
         Self { id, row, counted }
     }
 
@@ -204,7 +222,7 @@ impl Instance {
 
     /// The execution that the instance was started with.
     pub(crate) fn first_execution(&self) -> &str {
-        self.row.first_execution.as_deref().unwrap_or(&self.row.execution)
+        self.row.first_execution.as_deref().unwrap_or(self.row.execution.as_str())
     }
 
     /// A turn can be handed out now.
@@ -288,7 +306,7 @@ impl State<'_> {
     /// Gives the instance its next execution.
     pub(crate) fn begin_execution(&mut self, instance: &mut Instance, execution: String) {
         let row = &mut *instance.row;
-        let before = std::mem::replace(&mut row.execution, execution);
+        let before = std::mem::replace(&mut row.execution, execution.into());
         row.first_execution.get_or_insert(before);
         row.number = self.meta.take_number();
         row.turn = 1;
@@ -322,31 +340,33 @@ impl State<'_> {
     /// Writes the instance back and keeps the counts.
     pub(crate) fn store(&mut self, instance: &mut Instance) -> Loaded<()> {
         instance.row.updated = Some(self.at.into());
-        let before = instance.counted.take();
-        let shown = |status: Option<&Status>| status.map(Status::shown);
-        self.list(instance, shown(before.as_ref()), shown(instance.row.status.as_ref()))?;
-        self.count(before.as_ref(), instance.row.status.as_ref());
-        instance.counted = instance.row.status.clone();
+        let counted = Some(Counted::of(instance.status()));
+        if counted != instance.counted {
+            self.recount(instance, counted)?;
+            instance.counted = counted;
+        }
         self.tx.put_kept(keys::instance(&instance.id), &instance.row)
     }
 
     /// Removes the instance's row; its other rows are left to a sweep.
     pub(crate) fn forget(&mut self, instance: &Instance) -> Loaded<()> {
-        self.list(instance, instance.counted.as_ref().map(Status::shown), None)?;
-        self.count(instance.counted.as_ref(), None);
+        self.recount(instance, None)?;
         self.tx.remove(keys::instance(&instance.id))
     }
 
-    fn count(&mut self, before: Option<&Status>, after: Option<&Status>) {
+    fn recount(&mut self, instance: &Instance, after: Option<Counted>) -> Loaded<()> {
+        let before = instance.counted;
+        self.list(instance, before.map(|it| it.name), after.map(|it| it.name))?;
         let counts = self.meta.counts.get_or_insert_default();
         for (status, step) in [(before, 1_u64.wrapping_neg()), (after, 1)] {
             let Some(status) = status else { continue };
-            let count = counts.of(status.shown());
+            let count = counts.of(status.name);
             *count = count.wrapping_add(step);
-            if matches!(status, Status::Stuck(_)) {
+            if status.is_stuck {
                 counts.stuck = counts.stuck.wrapping_add(step);
             }
         }
+        Ok(())
     }
 
     /// Offers the instance's turn, if it has one.

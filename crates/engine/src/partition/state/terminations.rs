@@ -20,7 +20,7 @@ impl Row for TerminationRow {}
 
 impl State<'_> {
     pub(crate) fn await_termination(&mut self, instance: &Instance) {
-        let execution = instance.row.execution.clone();
+        let execution = instance.row.execution.as_str().to_owned();
         let row = TerminationRow { instance: instance.id.as_str().to_owned(), execution: execution.clone() };
         self.tx.insert(keys::termination(&instance.id), &row);
         self.effect(Effect::AwaitTermination { instance: instance.id.clone(), execution });

@@ -379,7 +379,7 @@ impl Machines {
         let turn = machine.ask(|rows| view::turn(rows, &instance, epoch, at, usize::MAX)).unwrap();
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
             instance: "a".to_owned(),
-            execution: turn.execution,
+            execution: turn.execution.to_string(),
             epoch: TokenEpoch { lineage: LINEAGE, lease, term: epoch.term },
             turn: turn.turn,
             started_at: turn.started_at.into(),

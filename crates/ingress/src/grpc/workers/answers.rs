@@ -72,7 +72,7 @@ fn check_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Checked {
     let (result, failure) = outcome(answer);
     let command = Box::new(Command::CompleteActivity(CompleteActivity {
         activity: ActivityKey {
-            instance: token.instance.as_str().to_owned(),
+            instance: (&token.instance).into(),
             term: scheduled_by.term,
             index: scheduled_by.index,
             ordinal,

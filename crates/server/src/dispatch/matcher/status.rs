@@ -97,7 +97,7 @@ impl Matcher {
     pub(in crate::dispatch) fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
         let turn = self.by_work.get(&Work::Turn { instance: instance.clone() });
         let text = instance.as_str();
-        let first = ActivityKey { instance: text.to_owned(), ..ActivityKey::default() };
+        let first = ActivityKey { instance: text.into(), ..ActivityKey::default() };
         let from = Work::Activity { key: first };
         let activities = self.by_work.range::<Work, _>((Bound::Included(&from), Bound::Unbounded));
         let own = |work: &Work| matches!(work, Work::Activity { key } if key.instance == text);

@@ -115,7 +115,7 @@ impl Token {
             Task::Turn { .. } => Work::Turn { instance: self.instance.clone() },
             Task::Activity { scheduled_by, ordinal, .. } => Work::Activity {
                 key: ActivityKey {
-                    instance: self.instance.as_str().to_owned(),
+                    instance: (&self.instance).into(),
                     term: scheduled_by.term,
                     index: scheduled_by.index,
                     ordinal,

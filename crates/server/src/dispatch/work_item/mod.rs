@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use engine::event::{EventKind, HistoryEvent, kind_in};
-use engine::id::{EntityId, Epoch, HubId, InstanceId, LogId};
-use engine::partition::command::{ActivityKey, Command, MarkEntityStuck, MarkStuck};
+use engine::id::{EntityId, Epoch, HubId, LogId};
+use engine::partition::command::{Command, MarkEntityStuck, MarkStuck};
 use engine::partition::view;
 use engine::time::Timestamp;
 use outlast_proto::Keep;
@@ -161,12 +161,12 @@ impl Item {
     /// What the worker will send back.
     pub(super) fn token(&self, hub: HubId, assignment: &Assignment) -> Token {
         let (instance, execution, task) = match self {
-            Self::Turn(turn, _) => (turn.instance.clone(), &turn.execution, turn_task(turn)),
+            Self::Turn(turn, _) => (turn.instance.clone(), turn.execution.as_str(), turn_task(turn)),
             Self::Activity(activity, _) => {
-                (instance_of(&activity.key), &activity.execution, activity_task(activity))
+                (activity.key.instance_id(), activity.execution.as_str(), activity_task(activity))
             }
             Self::Batch(batch, _) => {
-                (batch.entity.as_instance().clone(), &batch.execution, batch_task(batch))
+                (batch.entity.as_instance().clone(), batch.execution.as_str(), batch_task(batch))
             }
         };
         Token {
@@ -174,7 +174,7 @@ impl Item {
             partition: assignment.partition,
             epoch: self.epoch(),
             instance,
-            execution: execution.clone(),
+            execution: execution.into(),
             task,
             attempt: assignment.attempt,
             hand_out: assignment.hand_out,
@@ -196,7 +196,7 @@ impl Item {
                 });
             }
         };
-        let (instance, execution) = (instance.to_owned(), execution.clone());
+        let (instance, execution) = (instance.to_owned(), execution.as_str().to_owned());
         Command::MarkStuck(MarkStuck { instance, execution, activity, reason })
     }
 
@@ -310,10 +310,6 @@ pub(super) fn too_large(bytes: usize, bytes_max: usize) -> String {
         mib(bytes),
         mib(bytes_max)
     )
-}
-
-fn instance_of(key: &ActivityKey) -> InstanceId {
-    InstanceId::parse(&key.instance).expect("an activity's instance was parsed before it was stored")
 }
 
 fn turn_task(turn: &view::Turn) -> Task {

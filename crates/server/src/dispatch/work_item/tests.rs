@@ -1,8 +1,10 @@
 //! Tests of the work items' bytes: what a worker's decoder reads from them.
 
 use engine::event::{EventKind, EventRaised, HistoryEvent, OrchestrationTraceContext, OrchestratorStarted};
+use engine::id::InstanceId;
 use engine::id::{LeaseEpoch, Lineage, PartitionId};
 use engine::limits::WORK_ITEM_BYTES_MAX;
+use engine::partition::command::ActivityKey;
 use engine::time::Timestamp;
 use outlast_proto::durable_task as wire;
 
@@ -159,7 +161,7 @@ fn activity(input: Option<&str>, version: Option<&str>) -> Item {
         execution: "e1".into(),
         task: 4,
         name: "charge".into(),
-        version: version.map(str::to_owned),
+        version: version.map(Into::into),
         input: input.map(str::to_owned),
         tags: [("team".to_owned(), "pay".to_owned())].into(),
         trace: None,

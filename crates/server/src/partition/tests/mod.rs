@@ -181,7 +181,7 @@ impl Solo {
         };
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
             instance: "order-1".to_owned(),
-            execution: turn.execution,
+            execution: turn.execution.to_string(),
             epoch: TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term },
             turn: turn.turn,
             started_at: turn.started_at.into(),
@@ -214,7 +214,7 @@ impl Solo {
         Command::CompleteActivity(CompleteActivity {
             activity: key,
             epoch: TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term },
-            execution: task.execution,
+            execution: task.execution.to_string(),
             task: task.task,
             result: Some("\"paid\"".to_owned()),
             ..CompleteActivity::default()

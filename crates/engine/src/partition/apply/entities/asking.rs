@@ -156,7 +156,7 @@ fn send_call(
 ) -> Loaded<EntityOperationCalled> {
     let called = EntityOperationCalled {
         parent_instance_id: Some(instance.id.as_str().to_owned()),
-        parent_execution_id: Some(instance.row.execution.clone()),
+        parent_execution_id: Some(instance.row.execution.as_str().to_owned()),
         ..call.clone()
     };
     instance.row.open_calls += u32::from(listener == Listener::Execution);
@@ -207,7 +207,7 @@ pub(in crate::partition::apply) fn receive_reply(state: &mut State, message: &En
 fn section_of(instance: &Instance, id: &str) -> Section {
     Section {
         instance: instance.id.as_str().to_owned(),
-        execution: instance.row.execution.clone(),
+        execution: instance.row.execution.as_str().to_owned(),
         id: id.to_owned(),
     }
 }

@@ -131,9 +131,9 @@ pub(super) fn start_detached(state: &mut State, message: &StartDetached) -> Load
         start_orchestration::replace(state, existing)?;
     }
     let birth = Birth {
-        name: message.name.clone(),
-        version: message.version.clone(),
-        execution: message.execution.clone(),
+        name: message.name.as_str().into(),
+        version: message.version.as_deref().map(Into::into),
+        execution: message.execution.as_str().into(),
         tags: message.tags.clone(),
         trace: message.trace.clone(),
         parent: None,

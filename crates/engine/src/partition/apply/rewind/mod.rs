@@ -41,7 +41,7 @@ pub(super) fn apply(state: &mut State, command: &Rewind) -> Loaded<Reply> {
 /// About how many bytes are written for its children: a row and a message for each, which both name their parent.
 fn for_children(instance: &Instance, reason: Option<&str>) -> u64 {
     let row = &instance.row;
-    let parent = instance.id.as_str().len() + row.name.len() + row.version.as_ref().map_or(0, String::len);
+    let parent = instance.id.as_str().len() + row.name.len() + row.version().len();
     let each = u64::try_from(2 * parent + reason.map_or(0, str::len) + 256).unwrap_or(u64::MAX);
     each.saturating_mul(row.children.into())
 }
@@ -146,7 +146,7 @@ fn await_child(
     }
     let child = InstanceId::parse(&row.child);
     if let (Some(created), Ok(child)) = (created, child) {
-        let parent = Parent { execution: instance.row.execution.clone(), ..row.parent };
+        let parent = Parent { execution: instance.row.execution.as_str().to_owned(), ..row.parent };
         row = ChildRow { parent: parent.clone(), standing: ChildStatus::Open.into(), ..row };
         let start = StartChild {
             execution: task.execution(&parent.execution),
