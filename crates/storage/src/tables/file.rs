@@ -18,6 +18,7 @@ use redb::{
 
 use super::backend::Backend;
 use super::row::{self, TableMeta};
+use super::writer::RowWriter;
 use super::{Applied, Batch, Durability, Options};
 use crate::directory;
 use crate::error::Error;
@@ -322,23 +323,7 @@ impl Tables {
         {
             let mut facts_table = transaction.open_table(FACTS)?;
             let mut facts = read_table_meta(&facts_table)?;
-            let mut rows = transaction.open_table(ROWS)?;
-            let mut stored = Vec::new();
-            for (key, value) in &batch.writes {
-                let old = match value {
-                    Some(value) => {
-                        facts.add(row::wrap(key, value, &mut stored));
-                        rows.insert(&key[..], &stored[..])?
-                    }
-                    None => rows.remove(&key[..])?,
-                };
-                let mut before = 0;
-                if let Some(old) = old {
-                    facts.subtract(verified(key, old.value())?.0);
-                    before = key.len() + old.value().len();
-                }
-                facts.weigh(before, value.as_ref().map_or(0, |_| key.len() + stored.len()));
-            }
+            RowWriter::new(transaction.open_table(ROWS)?, &mut facts).write(&batch.writes)?;
             (facts.format, facts.name) = (row::FORMAT, name_of(&self.path));
             facts.index = batch.applied.index;
             facts.term = batch.applied.term;

@@ -9,6 +9,7 @@ mod file;
 mod row;
 mod shrink;
 pub mod snapshot;
+mod writer;
 
 use bytes::Bytes;
 
@@ -52,7 +53,7 @@ pub struct Applied {
 /// What one store writes, all or nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {
-    /// Key and new value; no value removes the key.
+    /// Key and new value; no value removes the key. Key order is fastest and takes the least space.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
     /// The log position that these writes bring the table to.
     pub applied: Applied,

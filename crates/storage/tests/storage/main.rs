@@ -16,5 +16,6 @@ mod log_tail;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod tables_copy;
+mod tables_packing;
 mod tables_rot;
 mod tables_shrink;

@@ -1,0 +1,125 @@
+//! Applies a batch to the `rows` table, packing runs of new rows into full pages.
+//!
+//! redb splits a full page in half, except at the very end of the tree. Keys that ascend anywhere else never
+//! return to the first half, which stays half empty. A cursor fills its pages and searches the tree only once,
+//! but it rebuilds a branch page, so it pays only for a run: many writes between the same two stored rows.
+
+use std::ops::{Bound, Range};
+
+use bytes::Bytes;
+use redb::{ReadableTable as _, Table};
+
+use super::file::{TableError, verified};
+use super::row::{self, TableMeta};
+
+/// redb's page size. Shorter runs and larger rows gain nothing from packing.
+const PAGE_BYTES: usize = 4096;
+/// A row's checksum and its two offsets in the page.
+const ROW_OVERHEAD_BYTES: usize = 12;
+
+/// A key and its new value; no value removes the row.
+type Write = (Bytes, Option<Bytes>);
+
+/// Changes rows within one transaction and keeps the table's totals up to date.
+pub(super) struct RowWriter<'a> {
+    rows: Table<'a, &'static [u8], &'static [u8]>,
+    facts: &'a mut TableMeta,
+    /// Reused for the stored form of each value.
+    stored: Vec<u8>,
+}
+
+impl<'a> RowWriter<'a> {
+    pub(super) fn new(rows: Table<'a, &'static [u8], &'static [u8]>, facts: &'a mut TableMeta) -> Self {
+        Self { rows, facts, stored: Vec::new() }
+    }
+
+    /// Applies the writes in order. Only ascending keys are packed.
+    pub(super) fn write(&mut self, writes: &[Write]) -> Result<(), TableError> {
+        let is_small = |write: &Write| size(write) < PAGE_BYTES;
+        writes
+            .chunk_by(|write, next| write.0 < next.0 && is_small(write) && is_small(next))
+            .try_for_each(|ascending| self.write_ascending(ascending))
+    }
+
+    /// Probes the table once per page of writes, which finds every run that fills a page.
+    fn write_ascending(&mut self, writes: &[Write]) -> Result<(), TableError> {
+        if writes.len() == 1 {
+            return self.write_each(writes);
+        }
+        let mut rest = writes;
+        while let Some(probe) = page_end(rest) {
+            let run = self.run_around(rest, probe)?;
+            self.write_each(&rest[..run.start])?;
+            let (run, after) = rest[run.start..].split_at(run.len());
+            if run.len() > 1 && page_end(run).is_some() {
+                self.insert_run(run)?;
+            } else {
+                self.write_each(run)?;
+            }
+            rest = after;
+        }
+        self.write_each(rest)
+    }
+
+    /// The writes between the same two stored rows as `writes[probe]`, or that write alone if its row exists.
+    fn run_around(&self, writes: &[Write], probe: usize) -> Result<Range<usize>, TableError> {
+        let mut cursor = self.rows.lower_bound(Bound::Included(&writes[probe].0[..]))?;
+        let end = match cursor.peek_next()? {
+            Some((next, _)) => writes.partition_point(|(key, _)| &key[..] < next.value()),
+            None => writes.len(),
+        };
+        if end <= probe {
+            return Ok(probe..probe + 1);
+        }
+        let start = match cursor.peek_prev()? {
+            Some((previous, _)) => writes[..probe].partition_point(|(key, _)| &key[..] <= previous.value()),
+            None => 0,
+        };
+        Ok(start..end)
+    }
+
+    /// None of a run's keys is stored, so its removals have no effect.
+    fn insert_run(&mut self, run: &[Write]) -> Result<(), TableError> {
+        let mut cursor = self.rows.lower_bound_mut(Bound::Included(&run[0].0[..]))?;
+        for (key, value) in run {
+            let Some(value) = value else { continue };
+            self.facts.add(row::wrap(key, value, &mut self.stored));
+            self.facts.weigh(0, key.len() + self.stored.len());
+            cursor.insert_before(&key[..], &self.stored[..])?;
+        }
+        Ok(cursor.close()?)
+    }
+
+    fn write_each(&mut self, writes: &[Write]) -> Result<(), TableError> {
+        for (key, value) in writes {
+            let old = match value {
+                Some(value) => {
+                    self.facts.add(row::wrap(key, value, &mut self.stored));
+                    self.rows.insert(&key[..], &self.stored[..])?
+                }
+                None => self.rows.remove(&key[..])?,
+            };
+            let mut before = 0;
+            if let Some(old) = old {
+                self.facts.subtract(verified(key, old.value())?.0);
+                before = key.len() + old.value().len();
+            }
+            self.facts.weigh(before, value.as_ref().map_or(0, |_| key.len() + self.stored.len()));
+        }
+        Ok(())
+    }
+}
+
+/// Bytes that the written row takes in a page.
+fn size((key, value): &Write) -> usize {
+    value.as_ref().map_or(0, |value| key.len() + value.len() + ROW_OVERHEAD_BYTES)
+}
+
+/// The index of the write that fills the first page, if there is one.
+fn page_end(writes: &[Write]) -> Option<usize> {
+    let mut bytes = 0;
+    writes.iter().position(|write| {
+        bytes += size(write);
+        bytes >= PAGE_BYTES
+    })
+}
