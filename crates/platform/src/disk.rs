@@ -49,6 +49,10 @@ pub trait File: Send + Sync + fmt::Debug {
     fn sync_all(&self) -> io::Result<()>;
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
+    /// Disk space that the contents take: the length without any holes.
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.len()
+    }
     /// Cuts or extends the file; new bytes read as zero.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reserves disk space for `offset..offset + len` and extends the file to it, so that writes

@@ -60,6 +60,11 @@ impl File for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        let metadata = self.file.metadata()?;
+        Ok(metadata.blocks().saturating_mul(512).min(metadata.len()))
+    }
+
     fn is_at(&self, path: &Path) -> bool {
         let is_gone =
             |error: io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);

@@ -1,6 +1,7 @@
 //! A redb storage backend on `platform::Disk`.
 //!
-//! Space is reserved when the file grows, so a full disk is reported then and not in the middle of a commit.
+//! The file is sparse: redb doubles its length, so reserving that space would waste up to half of it. A store
+//! checks for free space first, and can be retried if a write still finds none.
 
 use std::fmt;
 use std::io;
@@ -94,7 +95,7 @@ impl redb::StorageBackend for Backend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let _in_use = self.in_use()?;
-        resize(&*self.file, len)
+        self.file.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -112,73 +113,6 @@ impl redb::StorageBackend for Backend {
     }
 }
 
-/// Cuts the file, or makes it longer and reserves the space, if there is so much.
-fn resize(file: &dyn File, len: u64) -> io::Result<()> {
-    let now = file.len()?;
-    if len > now {
-        match file.allocate(now, len - now) {
-            // The file grows in large steps; a small write may still fit into what is left. ext4 has given all of
-            // that to the file by now, and the log would have none.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => file.set_len(now)?,
-            outcome => return outcome,
-        }
-    }
-    file.set_len(len)
-}
-
 fn len_u64(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Mutex;
-
-    use super::*;
-
-    /// A file of ext4 on a disk with room for 100 bytes: its length, and how much is reserved.
-    #[derive(Debug, Default)]
-    struct Greedy(Mutex<(u64, u64)>);
-
-    impl File for Greedy {
-        fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn sync_data(&self) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn sync_all(&self) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn len(&self) -> io::Result<u64> {
-            Ok(self.0.lock().unwrap().0)
-        }
-
-        fn set_len(&self, len: u64) -> io::Result<()> {
-            let mut file = self.0.lock().unwrap();
-            *file = (len, file.1.min(len));
-            Ok(())
-        }
-
-        fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-            let end = offset + len;
-            *self.0.lock().unwrap() = (end.min(100), end.min(100));
-            if end > 100 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
-        }
-    }
-
-    #[test]
-    fn a_file_that_finds_no_room_to_grow_leaves_others_what_there_is() {
-        let file = Greedy::default();
-        resize(&file, 60).unwrap();
-        resize(&file, 120).unwrap();
-        assert_eq!(*file.0.lock().unwrap(), (120, 60));
-    }
 }

@@ -77,6 +77,10 @@ impl File for CoalescingFile {
         self.written()?.len()
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.written()?.allocated_bytes()
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.written()?.set_len(len)
     }

@@ -46,10 +46,12 @@ impl Tables {
         Ok(())
     }
 
-    /// Bytes of pages in the file that a store finds free, at least.
+    /// Bytes of pages in the file that a store finds free, at least. Holes do not count: filling them takes
+    /// disk space.
     pub(super) fn free_inside(&self) -> Result<u64, Error> {
         let rows = self.guarded(|| row_bytes(&*self.database()?))?;
-        Ok(self.len()?.saturating_sub(rows.saturating_mul(2)))
+        let allocated = self.backend.file.allocated_bytes().map_err(Error::io("measure", &self.path))?;
+        Ok(allocated.saturating_sub(rows.saturating_mul(2)))
     }
 
     fn len(&self) -> Result<u64, Error> {
