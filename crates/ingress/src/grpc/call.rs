@@ -225,7 +225,8 @@ impl Call {
     /// that a repeat finds the partition that has seen the key.
     pub(super) fn new_instance_id(&self) -> Result<String, Status> {
         let key = self.idempotency_key()?;
-        Ok(key.map_or_else(|| self.fresh_id(), |key| hex::id_of(key.as_bytes())))
+        let fresh = || hex::time_ordered(self.fresh_id(), self.shared.node.platform().clock.wall());
+        Ok(key.map_or_else(fresh, |key| hex::id_of(key.as_bytes())))
     }
 
     /// 32 hex digits that nobody else has.

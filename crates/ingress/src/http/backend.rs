@@ -176,8 +176,12 @@ pub trait Backend: Send + Sync + 'static {
     fn wall(&self) -> Timestamp {
         timestamp(self.clock().wall())
     }
-    /// 32 random hex digits: a new execution's or instance's id.
+    /// 32 random hex digits: a new execution's or request's id.
     fn fresh_id(&self) -> String;
+    /// The id of an instance whose caller named none.
+    fn fresh_instance_id(&self) -> String {
+        server::hex::time_ordered(self.fresh_id(), self.clock().wall())
+    }
     /// Writes that wait for a leader of their partition.
     fn queued(&self) -> Result<&Arc<Queued>, Problem>;
     /// The node's state.

@@ -141,7 +141,7 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
     };
     let execution = app.backend.fresh_id();
     let (target, command) = if renamed {
-        let target = parse_id(&app.backend.fresh_id())?;
+        let target = parse_id(&app.backend.fresh_instance_id())?;
         let instance = target.as_str().to_owned();
         (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
     } else {

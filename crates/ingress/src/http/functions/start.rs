@@ -46,7 +46,7 @@ pub(super) fn routes() -> Vec<Route> {
     responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
 )]
 async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
-    let id = parse_id(&app.backend.fresh_id())?;
+    let id = parse_id(&app.backend.fresh_instance_id())?;
     begin(app, call, id, content).await
 }
 

@@ -80,7 +80,7 @@ async fn start(
 fn minted_id(app: &App, hub: &str, key: Option<&str>) -> String {
     match key {
         Some(key) => blake3::hash(format!("{hub}\n{key}").as_bytes()).to_hex().chars().take(32).collect(),
-        None => app.backend.fresh_id(),
+        None => app.backend.fresh_instance_id(),
     }
 }
 

@@ -40,6 +40,10 @@ impl Backend for Fake {
         "0123456789abcdef0123456789abcdef".to_owned()
     }
 
+    fn fresh_instance_id(&self) -> String {
+        self.fresh_id()
+    }
+
     fn queued(&self) -> Result<&Arc<Queued>, Problem> {
         Ok(&self.queued)
     }
