@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::alerts::promtool;
+use super::conda;
 use super::sections::in_target;
 use super::tally::Tally;
 use crate::process::program;
@@ -40,24 +41,7 @@ pub(super) fn helm() -> Result<PathBuf> {
             return Ok(helm);
         }
     }
-    let client = ["micromamba", "mamba", "conda"]
-        .into_iter()
-        .find(|it| program(it).args(&["--version"]).output().is_ok());
-    let client = client.context("find Helm: put `helm` on the PATH, or `micromamba` to have it installed")?;
-    println!("installing {HELM_PACKAGE} in {}", prefix.display());
-    program(client)
-        .args(&[
-            "create",
-            "--yes",
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            HELM_PACKAGE,
-            "--prefix",
-        ])
-        .args(&[&prefix])
-        .output()
-        .context("install Helm from conda-forge")?;
+    conda::install(HELM_PACKAGE, &prefix).context("install Helm, which is not on the PATH")?;
     Ok(installed)
 }
 

@@ -4,6 +4,7 @@
 //! source tree.
 
 mod alerts;
+mod conda;
 mod debian;
 mod deploy;
 mod go;

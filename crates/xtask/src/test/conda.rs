@@ -1,0 +1,22 @@
+//! Installs programs from conda-forge.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use crate::process::program;
+
+/// Creates an environment at `prefix` with `package`, given as `name=version`.
+pub(super) fn install(package: &str, prefix: &Path) -> Result<()> {
+    let client = ["micromamba", "mamba", "conda"]
+        .into_iter()
+        .find(|it| program(it).args(&["--version"]).output().is_ok())
+        .with_context(|| format!("put micromamba, mamba or conda on the PATH to have {package} installed"))?;
+    println!("installing {package} in {}", prefix.display());
+    program(client)
+        .args(&["create", "--yes", "--override-channels", "--channel", "conda-forge", package, "--prefix"])
+        .args(&[prefix])
+        .output()
+        .with_context(|| format!("install {package} from conda-forge"))
+        .map(drop)
+}
