@@ -9,6 +9,7 @@ use crate::process::cargo;
 /// Formats and regenerates what the tests of `crates` compare with, or of all crates if none is named.
 pub(crate) fn run(crates: &[String]) -> Result<()> {
     cargo(&["fmt", "--all"]).succeed()?;
+    crate::test::peers::handler_cargo("fmt").succeed()?;
     let mut chosen = Vec::new();
     for name in crates {
         chosen.extend(["--package", name]);

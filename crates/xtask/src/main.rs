@@ -26,7 +26,8 @@ usage: cargo xtask <task>
   soak [MINUTES]      simulate fresh seeds, for 60 minutes by default
   upgrade [REVISION]  test a rolling upgrade from a revision, by default the previous cluster version;
                       upgrade --binary PATH starts from an existing binary
-  bench [ARGS...]     run the benchmarks; bench --dist uses the dist build
+  bench [ARGS...]     run the benchmarks; bench --dist uses the dist build, bench --prebuilt DIR an existing one;
+                      bench peers, python, instructions or tables runs a comparison
   dist                build the release binary with profile-guided optimisation
   package             build a tarball, a Debian package and a wheel; package --binary PATH uses an existing binary
   install-test        install the last commit from Git and from each package, and run it; needs root

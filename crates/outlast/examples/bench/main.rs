@@ -2,23 +2,38 @@
 //!
 //! Counts (commits, turns, encoded events) are asserted; times and rates are only reported, because
 //! machines differ. `cargo xtask bench` builds and runs all of them, `cargo xtask bench hello latency`
-//! those that are named.
+//! those that are named. The commands in `compare` run only on request.
 
 #![expect(clippy::print_stdout, reason = "a benchmark shows its figures")]
 
 mod cluster;
+mod compare;
 mod process;
 mod workloads;
 
+use clap::Parser;
 use platform::real::Allocator;
 
 /// As the server has it, so that worker and client cost what they must.
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
+/// Benchmarks of the server binary that OUTLAST_BIN names
+#[derive(Debug, Parser)]
+#[command(args_conflicts_with_subcommands = true)]
+struct Arguments {
+    #[command(subcommand)]
+    comparison: Option<compare::Comparison>,
+    /// Workloads to run, by default all
+    names: Vec<String>,
+}
+
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> anyhow::Result<()> {
-    let mut chosen: Vec<String> = std::env::args().skip(1).collect();
+    let Arguments { comparison, names: mut chosen } = Arguments::parse();
+    if let Some(comparison) = comparison {
+        return Box::pin(comparison.run()).await;
+    }
     if chosen.is_empty() {
         chosen = workloads::NAMES.map(str::to_owned).to_vec();
     }

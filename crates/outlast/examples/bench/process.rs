@@ -13,8 +13,8 @@ use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// How long a start may take.
-const START_MAX: Duration = Duration::from_secs(20);
+/// How long a start may take, even under callgrind.
+const START_MAX: Duration = Duration::from_secs(120);
 /// How long it may take to end when asked.
 const STOP_MAX: Duration = Duration::from_secs(10);
 /// How a command ends whose server is not ready.
@@ -28,7 +28,7 @@ pub(crate) struct Server {
     binary: String,
     /// What it is told on its command line, without where its data are.
     arguments: Vec<String>,
-    settings: Settings,
+    settings: Vec<(String, String)>,
     /// Address for clients and workers.
     pub(crate) grpc: String,
     pub(crate) http: SocketAddr,
@@ -58,8 +58,18 @@ impl Server {
 
     /// Starts it on these data, told this on its command line.
     pub(crate) fn start_at(dir: PathBuf, arguments: Vec<String>, settings: Settings) -> anyhow::Result<Self> {
-        let binary = binary()?;
-        let process = spawn(&binary, &dir, (&arguments, settings))?;
+        let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self::start_program(binary()?, dir, arguments, settings)
+    }
+
+    /// Starts another binary, or a launcher such as Valgrind that runs the server in its own process.
+    pub(crate) fn start_program(
+        binary: String,
+        dir: PathBuf,
+        arguments: Vec<String>,
+        settings: Vec<(String, String)>,
+    ) -> anyhow::Result<Self> {
+        let process = spawn(&binary, &dir, &arguments, &settings)?;
         let any: SocketAddr = ([127, 0, 0, 1], 0).into();
         let mut server = Self { process, dir, binary, arguments, settings, grpc: String::new(), http: any };
         server.find()?;
@@ -77,6 +87,14 @@ impl Server {
         said(&["--server", &format!("http://{}", self.http), "status"], &[0, UNAVAILABLE])
     }
 
+    /// Shuts it down gracefully and keeps its data.
+    pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
+        kill_process(Pid::from_child(&self.process), Signal::INT)?;
+        let status = self.process.wait()?;
+        anyhow::ensure!(status.success(), "the server ended with {status}");
+        Ok(())
+    }
+
     /// Kills it without a warning.
     pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
         self.process.kill()?;
@@ -89,7 +107,7 @@ impl Server {
         self.kill()?;
         std::fs::remove_file(self.dir.join("endpoints.json"))?;
         let began = Instant::now();
-        self.process = spawn(&self.binary, &self.dir, (&self.arguments, self.settings))?;
+        self.process = spawn(&self.binary, &self.dir, &self.arguments, &self.settings)?;
         self.find()?;
         Ok(began.elapsed())
     }
@@ -144,13 +162,11 @@ impl Server {
 
     /// How often its threads have gone to sleep: what one step costs in wake-ups.
     pub(crate) fn sleeps(&self) -> anyhow::Result<u64> {
-        let mut sleeps = 0;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.process.id()))? {
-            let status = std::fs::read_to_string(thread?.path().join("status"))?;
-            let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-            sleeps += count.context("no switches in status")?.trim().parse::<u64>()?;
-        }
-        Ok(sleeps)
+        thread_total(self.pid(), "voluntary_ctxt_switches:")
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
     }
 
     /// The most resident memory that it has had.
@@ -181,7 +197,7 @@ impl Drop for Server {
     }
 }
 
-fn binary() -> anyhow::Result<String> {
+pub(crate) fn binary() -> anyhow::Result<String> {
     std::env::var("OUTLAST_BIN").context("OUTLAST_BIN names no server binary")
 }
 
@@ -209,13 +225,25 @@ fn said(arguments: &[&str], ends: &[i32]) -> anyhow::Result<Value> {
 fn spawn(
     binary: &str,
     dir: &std::path::Path,
-    (arguments, settings): (&[String], Settings),
+    arguments: &[String],
+    settings: &[(String, String)],
 ) -> anyhow::Result<Child> {
     let mut command = Command::new(binary);
-    command.args(arguments).arg("--data").arg(dir).envs(settings.iter().copied());
+    command.args(arguments).arg("--data").arg(dir).envs(settings.iter().cloned());
     command.envs([("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"), ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0")]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().with_context(|| format!("start {binary}"))
+}
+
+/// The sum of a field of `/proc/PID/task/*/status` over the threads that are alive.
+pub(crate) fn thread_total(pid: u32, field: &str) -> anyhow::Result<u64> {
+    let mut total = 0;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let Ok(status) = std::fs::read_to_string(thread?.path().join("status")) else { continue };
+        let count = status.lines().find_map(|line| line.strip_prefix(field));
+        total += count.with_context(|| format!("no {field} in status"))?.trim().parse::<u64>()?;
+    }
+    Ok(total)
 }
 
 /// What a process has used, by the kernel's own accounting; `self` is this one.

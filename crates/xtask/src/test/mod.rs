@@ -11,6 +11,7 @@ mod go;
 mod java;
 mod javascript;
 mod namespaces;
+pub(crate) mod peers;
 mod python;
 mod sdks;
 mod sections;

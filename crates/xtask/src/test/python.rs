@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result};
 
-use super::sdks;
 use super::sections::in_target;
 use super::tally::Tally;
+use super::{peers, sdks};
 use crate::process::program;
 use crate::repository::{files, root};
 
@@ -19,9 +19,10 @@ pub(super) fn lint(tally: &mut Tally) -> Result<()> {
     tally.check("ruff", program(&tools).args(&["-m", "ruff", "check"]).args(&linted).succeed());
     // One run per file: standalone scripts may share a module name.
     for path in linted.iter().filter(|path| !path.contains("/tests/")) {
+        let python = if path.starts_with(peers::SCRIPTS) { peers::python()? } else { sdks::python()? };
         let mypy = program(&tools)
             .args(&["-m", "mypy", "--strict", "--follow-imports=silent", path, "--python-executable"])
-            .args(&[sdks::python()?])
+            .args(&[python])
             .env("MYPY_CACHE_DIR", in_target("mypy")?);
         tally.check(&format!("mypy {path}"), mypy.succeed());
     }

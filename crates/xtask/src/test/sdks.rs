@@ -105,7 +105,7 @@ pub(super) fn node(python: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
-fn node_packages(node: &Path, npm: &Path, project: &str) -> Result<()> {
+pub(super) fn node_packages(node: &Path, npm: &Path, project: &str) -> Result<()> {
     let wanted = root().join(project).join("package-lock.json");
     if installed(npm, &wanted) {
         return Ok(());

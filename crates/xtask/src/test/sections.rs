@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::tally::Tally;
-use super::{alerts, deploy, javascript, namespaces, python, sdks};
+use super::{alerts, deploy, javascript, namespaces, peers, python, sdks};
 use crate::process::{cargo, program};
 use crate::repository::target;
 use crate::tidy;
@@ -112,6 +112,7 @@ fn tidy_rules(tally: &mut Tally) -> Result<()> {
 
 fn format(tally: &mut Tally) -> Result<()> {
     tally.check("format", cargo(&["fmt", "--all", "--check"]).succeed());
+    tally.check("format of the Restate handler", peers::handler_cargo("fmt").args(&["--check"]).succeed());
     Ok(())
 }
 
@@ -121,6 +122,8 @@ fn clippy(tally: &mut Tally) -> Result<()> {
         let run = cargo(&["clippy", "--profile=ci"]).args(targets).args(&["--", "-D", "warnings"]);
         tally.check(&format!("clippy {}", targets.join(" ")), run.succeed());
     }
+    let handler = peers::handler_cargo("clippy").args(&["--locked", "--", "-D", "warnings"]);
+    tally.check("clippy of the Restate handler", handler.succeed());
     Ok(())
 }
 

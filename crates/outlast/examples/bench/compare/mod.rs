@@ -1,0 +1,70 @@
+//! Benchmarks that compare Outlast with its peers, with another build or with other settings.
+//!
+//! All run the same sequence with server, worker and client in three processes, and verify every output.
+
+mod child;
+mod instructions;
+mod load;
+mod outlast;
+mod python;
+mod report;
+mod restate;
+mod rounds;
+mod system;
+mod tables;
+mod temporal;
+
+use anyhow::Result;
+
+use self::load::Load;
+use self::outlast::Builds;
+use self::rounds::Rounds;
+use self::system::System;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Comparison {
+    /// Compare Outlast with Restate and Temporal
+    Peers {
+        /// Systems to run
+        #[arg(long, value_delimiter = ',', default_value = "stock,restate,batched,python,temporal")]
+        only: Vec<System>,
+        #[command(flatten)]
+        rounds: Rounds,
+    },
+    /// Measure the server at moderate load from the published Python SDK
+    Python {
+        /// Sequences started per second in the fixed-rate phase
+        #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        rate: u32,
+        #[command(flatten)]
+        rounds: Rounds,
+    },
+    /// Count the server's instructions per sequence with callgrind
+    Instructions(instructions::Options),
+    /// Measure table bytes per finished sequence
+    Tables {
+        /// Sequences to run
+        #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(1..))]
+        sequences: u32,
+        #[command(flatten)]
+        builds: Builds,
+    },
+    /// The Rust worker, which the other commands start
+    #[command(hide = true)]
+    Worker { protocol: System, address: String },
+}
+
+impl Comparison {
+    pub(crate) async fn run(self) -> Result<()> {
+        match self {
+            Self::Peers { only, rounds } => rounds.run(&only, None).await,
+            Self::Python { rate, rounds } => {
+                let paced = Load::FixedRate { per_second: rate, seconds: rounds.seconds };
+                rounds.run(&[System::Python], Some(paced)).await
+            }
+            Self::Instructions(options) => instructions::run(&options).await,
+            Self::Tables { sequences, builds } => tables::run(&builds, sequences).await,
+            Self::Worker { protocol, address } => outlast::run_worker(protocol, &address).await,
+        }
+    }
+}

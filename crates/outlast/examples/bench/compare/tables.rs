@@ -1,0 +1,28 @@
+//! Measures the table files after a number of finished sequences and a final checkpoint.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use anyhow::Result;
+
+use super::load::Load;
+use super::outlast::Builds;
+use super::system::System;
+
+pub(super) async fn run(builds: &Builds, total: u32) -> Result<()> {
+    for build in builds.list()? {
+        println!("{}: running {total} sequences", build.label);
+        let mut server = build.start(&[])?;
+        let load = Load::Counted { in_flight: System::Batched.in_flight(), total };
+        build.connect(&server, System::Batched)?.run(load).await?;
+        server.stop()?;
+        let (mut allocated, mut length) = (0, 0);
+        for file in std::fs::read_dir(server.dir.join("tables"))? {
+            let metadata = file?.metadata()?;
+            allocated += metadata.blocks() * 512;
+            length += metadata.len();
+        }
+        let [allocated, length] = [allocated, length].map(|bytes: u64| bytes / u64::from(total));
+        println!("  table bytes per finished sequence: {allocated} on disk, {length} of file length");
+    }
+    Ok(())
+}

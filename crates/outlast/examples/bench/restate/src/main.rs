@@ -1,0 +1,31 @@
+//! The benchmark's sequence as a Restate service, with one `ctx.run` for each activity.
+
+use std::error::Error;
+use std::net::Ipv4Addr;
+
+// Linking it replaces malloc with the allocator that Outlast's worker uses.
+use libmimalloc_sys as _;
+use restate_sdk::prelude::*;
+
+struct Bench;
+
+#[restate_sdk::service]
+impl Bench {
+    #[handler]
+    async fn sequence(&self, ctx: Context<'_>, first: u64) -> Result<String, HandlerError> {
+        let mut greetings = String::new();
+        for number in first..first + 5 {
+            let greeting: String = ctx.run(move || async move { Ok(format!("Hello {number}!")) }).await?;
+            greetings.push_str(&greeting);
+        }
+        Ok(greetings)
+    }
+}
+
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let port: u16 = std::env::args().nth(1).ok_or("usage: restate-handler PORT")?.parse()?;
+    let endpoint = Endpoint::builder().bind(Bench).build();
+    HttpServer::new(endpoint).listen_and_serve((Ipv4Addr::LOCALHOST, port).into()).await;
+    Ok(())
+}
