@@ -224,6 +224,7 @@ fn visit_command<E>(
         | Command::ReceiveMessages(_)
         | Command::AcknowledgeMessages(_)
         | Command::CompleteActivities(_)
+        | Command::CompleteTurns(_)
         | Command::RaiseEpoch(_)
         | Command::FireTimers(_)
         | Command::Sweep(_)

@@ -42,6 +42,7 @@ pub const PARTITIONS: &[&str] = &[
     "leader asked after another was elected",
     "rows shown that lack something",
     "turn handed out again",
+    "turns shared an entry",
     "work item handed out twice",
     "completion refused as stale",
     "activity ran ahead of its turn",

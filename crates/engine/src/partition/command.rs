@@ -39,7 +39,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240"
     )]
     pub command: Option<Command>,
 }
@@ -136,6 +136,9 @@ pub enum Command {
     /// Worker: outcomes of several activities that came together.
     #[prost(message, tag = "33")]
     CompleteActivities(CompleteActivities),
+    /// Worker: results of several turns that arrived together. From edition 5 on.
+    #[prost(message, tag = "240")]
+    CompleteTurns(CompleteTurns),
     /// Peer: messages of another partition (or of this one to itself).
     #[prost(message, tag = "50")]
     ReceiveMessages(ReceiveMessages),
@@ -386,6 +389,14 @@ pub struct CompleteOrchestrationTurn {
     /// Recorded in the turn's `OrchestratorStarted`. From edition 5.
     #[prost(message, optional, boxed, tag = "201")]
     pub version: Option<Box<CodeVersion>>,
+}
+
+/// Turn results that share an entry. Each is applied or refused as if it were alone, in this order.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CompleteTurns {
+    /// At least two.
+    #[prost(message, repeated, tag = "1")]
+    pub turns: Vec<CompleteOrchestrationTurn>,
 }
 
 /// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large

@@ -68,6 +68,7 @@ pub fn apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Effects {
 fn replies_max(entry: &Entry) -> usize {
     match &entry.command {
         Some(Command::CompleteActivities(command)) => command.outcomes.len(),
+        Some(Command::CompleteTurns(command)) => command.turns.len(),
         Some(_) | None => 1,
     }
 }

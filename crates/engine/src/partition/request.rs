@@ -95,6 +95,7 @@ impl Command {
             | Self::CompleteOrchestrationTurn(_)
             | Self::CompleteActivity(_)
             | Self::CompleteActivities(_)
+            | Self::CompleteTurns(_)
             | Self::CompleteEntityBatch(_)
             | Self::ReceiveMessages(_)
             | Self::AcknowledgeMessages(_)

@@ -89,6 +89,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::CompleteOrchestrationTurn(_) => "complete_orchestration_turn",
         Command::CompleteActivity(_) => "complete_activity",
         Command::CompleteActivities(_) => "complete_activities",
+        Command::CompleteTurns(_) => "complete_turns",
         Command::ReceiveMessages(_) => "receive_messages",
         Command::AcknowledgeMessages(_) => "acknowledge_messages",
         Command::RaiseEpoch(_) => "raise_epoch",
@@ -109,7 +110,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited: what a later change adds is in a file of its own.
-const ENTRIES: [&str; 10] = [
+const ENTRIES: [&str; 11] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -120,6 +121,7 @@ const ENTRIES: [&str; 10] = [
     "entries-singletons.txt",
     "entries-imports.txt",
     "entries-collections.txt",
+    "entries-joined-turns.txt",
 ];
 const ROWS: [&str; 10] = [
     "rows.txt",

@@ -107,6 +107,7 @@ impl Script {
             }
             "messages" => self.messages(),
             "payloads" => self.payloads(),
+            "together" => self.answer_together(line),
             "part" => self.apply(payloads::part(&words)),
             _ => {
                 let mut command = self.command(&words, line);
@@ -279,6 +280,18 @@ impl Script {
                 .get("patch")
                 .map(|patch| Box::new(engine::event::CodeVersion { patches: vec![patch], name: None })),
         })
+    }
+
+    /// `together | answer a : … | answer b : …` applies the answers as one entry.
+    fn answer_together(&mut self, line: &str) -> String {
+        let turn = |line| {
+            let mut command = self.answer(&Words::parse(line), line);
+            payload::visit_texts(&mut command, &mut payloads::name);
+            let Command::CompleteOrchestrationTurn(turn) = command else { panic!("not a turn: {line}") };
+            turn
+        };
+        let turns = line.split(" | ").skip(1).map(turn).collect();
+        self.apply(Command::CompleteTurns(CompleteTurns { turns }))
     }
 
     fn hand_out_batch(&mut self, id: &str) -> String {

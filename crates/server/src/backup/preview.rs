@@ -116,10 +116,12 @@ async fn add_later_activities(
     for (partition, (from, to)) in (0..).zip(point.cut.points.iter().zip(&newest.points)) {
         let mut entries = Entries::open(&point.archive, partition, (from.index, to.index), meter).await?;
         while let Some((_, entry)) = entries.next_entry().await? {
-            let Some(Command::CompleteOrchestrationTurn(turn)) = entry.and_then(|it| it.command) else {
-                continue;
+            let turns = match entry.and_then(|it| it.command) {
+                Some(Command::CompleteOrchestrationTurn(turn)) => vec![turn],
+                Some(Command::CompleteTurns(joined)) => joined.turns,
+                Some(_) | None => continue,
             };
-            for action in &turn.actions {
+            for (turn, action) in turns.iter().flat_map(|turn| std::iter::repeat(turn).zip(&turn.actions)) {
                 if let Some(ActionKind::ScheduleTask(task)) = &action.kind {
                     add(found, &turn.instance, || {
                         format!("{}, scheduled after the restore point", task.name)

@@ -144,6 +144,7 @@ pub(super) fn brings_work(command: &Command) -> bool {
         | Command::CompleteActivity(_)
         | Command::CompleteEntityBatch(_)
         | Command::CompleteActivities(_)
+        | Command::CompleteTurns(_)
         | Command::ReceiveMessages(_)
         | Command::AcknowledgeMessages(_)
         | Command::RaiseEpoch(_)

@@ -30,6 +30,7 @@ impl Counted {
             Command::CompleteEntityBatch(answer) => Self::Batch(answer.results.len()),
             Command::StartOrchestration(_)
             | Command::CompleteActivities(_)
+            | Command::CompleteTurns(_)
             | Command::Suspend(_)
             | Command::Resume(_)
             | Command::Terminate(_)

@@ -10,19 +10,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use engine::id::{Epoch, Lineage, LogId};
-use engine::partition::command::CompleteActivity;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use replication::{Group, ReplicaId, Sum};
 use storage::tables::Tables;
 
 use super::clock::LogTime;
+use super::joining::Joined;
 use super::leader::Leader;
 use super::machine::Machine;
 use super::maintenance::Retained;
-use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Ticket, Unavailable};
+use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Unavailable};
 use super::overlay::Overlay;
-use super::proposing::joins;
 use super::replica::backpressure::Waiting;
 use super::replica::committing::Committing;
 use super::replica::timeline::Timeline;
@@ -79,9 +78,8 @@ pub struct Partition {
     pub(super) awaited: u64,
     /// Set while the log driver has proposals that it was not asked about: all of a batch at once.
     asked: Option<Haste>,
-    /// Outcomes of activities that came one after the other, with those who wait: one entry, before anything
-    /// else is looked at.
-    pub(super) joined: Vec<(CompleteActivity, Option<Ticket>)>,
+    /// Worker results that are proposed together, before any other event is handled.
+    pub(super) joined: Joined,
     /// When records that wait for company in the log are written without.
     ride_until: Option<Timestamp>,
     /// Since when the oldest change waits for the tables.
@@ -232,7 +230,7 @@ impl Partition {
             persisted: 0,
             awaited: 0,
             asked: None,
-            joined: Vec::new(),
+            joined: Joined::default(),
             ride_until: None,
             dirty_since: None,
             last_at: Timestamp::ZERO,
@@ -319,7 +317,7 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if !matches!(&event, Event::Asked { request, .. } if joins(request)) {
+        if !matches!(event, Event::Asked { .. }) {
             self.propose_joined(now, outputs)?;
         }
         match event {
@@ -515,6 +513,8 @@ impl Partition {
             outputs.perform.push(Perform::LeadingEnded);
         }
         self.halted = Some(halt.to_string());
+        let why = self.why_not(halt.to_string());
+        self.joined.refuse(&why, outputs);
         outputs.halted = Some(halt);
         while let Some(event) = self.waiting.pop() {
             self.refuse(&event, outputs);

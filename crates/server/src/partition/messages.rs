@@ -69,6 +69,11 @@ impl Request {
             Self::Partition(Command::CompleteActivities(command)) => {
                 return command.outcomes.iter().map(activity).collect();
             }
+            Self::Partition(Command::CompleteTurns(command)) => {
+                // The ids come from signed tokens, so all of them parse.
+                let instances = command.turns.iter().map_while(|turn| InstanceId::parse(&turn.instance).ok());
+                return instances.map(|instance| Work::Turn { instance }).collect();
+            }
             Self::Partition(Command::CompleteEntityBatch(batch)) => {
                 EntityId::parse(&batch.entity).ok().map(|entity| Work::Batch { entity })
             }

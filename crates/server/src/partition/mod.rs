@@ -18,6 +18,7 @@ pub mod core;
 pub mod evidence;
 pub mod executor;
 pub mod jobs;
+pub(crate) mod joining;
 mod leader;
 mod leader_tasks;
 pub mod link_gate;

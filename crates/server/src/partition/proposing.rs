@@ -5,42 +5,26 @@ use std::collections::BTreeMap;
 use engine::event::{ActionKind, EventKind, HistoryEvent};
 use engine::id::LogId;
 use engine::limits;
-use engine::partition::command::{
-    Command, CompleteActivities, CompleteActivity, LockWay, OperationActionKind,
-};
+use engine::partition::command::{Command, LockWay, OperationActionKind};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
-use engine::payload::is_held_apart;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 
 use super::core::{Halt, LogSpace, Partition};
+use super::joining::joins;
 use super::leader::AwaitingCommit;
 use super::machine::{Applied, Entry};
 use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unavailable};
 use super::mutants;
 use crate::dispatch::{Ended, Work};
 
-/// The first edition in which outcomes of activities may share an entry.
-const JOINED_SINCE: u32 = 2;
 /// The first edition in which a purge may have a filter.
 pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
 /// The first edition in which a signal keeps its trace context.
 const SIGNAL_TRACE_SINCE: u32 = 4;
 /// The first edition in which a lock request stays behind what its orchestration has sent before.
 const LOCK_WAY_SINCE: u32 = 4;
-/// Outcomes of activities in one entry.
-const JOINED_MAX: usize = 256;
-/// Bytes of a result that shares its entry with others.
-const JOINED_BYTES_MAX: usize = 4 << 10;
-
-/// Whether a request may share its entry with others of its kind. Failures, and texts that may be
-/// stored out of line, are judged one by one.
-pub(super) fn joins(request: &Request) -> bool {
-    let Request::Partition(Command::CompleteActivity(outcome)) = request else { return false };
-    let is_apart = |text: &String| is_held_apart(text, JOINED_BYTES_MAX);
-    outcome.failure.is_none() && !outcome.result.as_ref().is_some_and(is_apart)
-}
 
 impl Partition {
     pub(super) fn on_asked(
@@ -56,7 +40,11 @@ impl Partition {
         if self.tuning.agreed.edition() >= LOCK_WAY_SINCE && !mutants::active("lock-request-overtakes") {
             choose_lock_way(&mut request);
         }
-        let joins = joins(&request);
+        let joins = matches!(&request, Request::Partition(command) if joins(command));
+        if !joins {
+            self.propose_joined(now, outputs)
+                .inspect_err(|halt| refuse(&[ticket], &self.why_not(halt.to_string()), outputs))?;
+        }
         let refusal = match &self.leader {
             None => Some(Unavailable::NotLeading),
             Some(_) if self.room == LogSpace::None => Some(Unavailable::DiskFull),
@@ -64,8 +52,12 @@ impl Partition {
         };
         match (refusal, request) {
             (None, Request::Partition(Command::CompleteActivity(outcome))) if joins => {
-                self.joined.push((outcome, ticket));
-                if self.joined.len() < JOINED_MAX { Ok(()) } else { self.propose_joined(now, outputs) }
+                self.joined.activities.push(outcome, ticket);
+                self.propose_joined_if_full(now, outputs)
+            }
+            (None, Request::Partition(Command::CompleteOrchestrationTurn(turn))) if joins => {
+                self.joined.turns.push(turn, ticket);
+                self.propose_joined_if_full(now, outputs)
             }
             (None, Request::Partition(Command::Purge(mut purge))) => {
                 // An older node would ignore the filter and purge too much. A requester that
@@ -83,50 +75,6 @@ impl Partition {
         }
     }
 
-    /// Outcomes of activities that came together become one entry.
-    pub(super) fn propose_joined(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        if self.joined.is_empty() {
-            return Ok(());
-        }
-        let (mut outcomes, tickets): (Vec<_>, Vec<_>) = self.joined.drain(..).unzip();
-        if self.leader.is_none() {
-            // Leadership was suspended meanwhile, but the Raft group might still accept the
-            // proposals.
-            refuse(&tickets, &Unavailable::NotLeading, outputs);
-            return Ok(());
-        }
-        let is_known =
-            self.tuning.agreed.edition() >= JOINED_SINCE || mutants::active("joined-before-all-know-it");
-        if !is_known {
-            return self.propose_each(outcomes.into_iter().zip(tickets), now, outputs);
-        }
-        let command = match (outcomes.pop(), outcomes.is_empty()) {
-            (Some(only), true) => Command::CompleteActivity(only),
-            (last, _) => {
-                outcomes.extend(last);
-                Command::CompleteActivities(CompleteActivities { outcomes })
-            }
-        };
-        self.propose_for(Request::Partition(command), &tickets, now, outputs)
-    }
-
-    /// Each outcome in an entry of its own, as older nodes know it.
-    fn propose_each(
-        &mut self,
-        mut outcomes: impl Iterator<Item = (CompleteActivity, Option<Ticket>)>,
-        now: Timestamp,
-        outputs: &mut Outputs,
-    ) -> Result<(), Halt> {
-        while let Some((outcome, ticket)) = outcomes.next() {
-            let request = Request::Partition(Command::CompleteActivity(outcome));
-            self.propose(request, ticket, now, outputs).inspect_err(|halt| {
-                let others: Vec<_> = outcomes.by_ref().map(|(_, ticket)| ticket).collect();
-                refuse(&others, &Unavailable::Halted(halt.to_string()), outputs);
-            })?;
-        }
-        Ok(())
-    }
-
     /// Before the log: applies the command where it will stand, then proposes it. Should it not get
     /// that place, the working set goes: what it holds is only a cache until it is written out.
     pub(super) fn propose(
@@ -140,7 +88,7 @@ impl Partition {
     }
 
     /// [`Self::propose`] for those who wait for its replies, in order.
-    fn propose_for(
+    pub(super) fn propose_for(
         &mut self,
         mut request: Request,
         tickets: &[Option<Ticket>],

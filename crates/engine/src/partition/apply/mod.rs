@@ -7,6 +7,7 @@ mod acknowledge_messages;
 mod actions;
 mod complete_activity;
 mod complete_orchestration_turn;
+mod complete_turns;
 mod continue_as_new;
 mod entities;
 mod fire_timers;
@@ -45,6 +46,9 @@ pub(crate) fn run(
     state.edition = edition;
     dispatch(&mut state, command)?;
     if state.count_references()? == Named::Missing {
+        if let Command::CompleteTurns(joined) = command {
+            return complete_turns::isolate_missing_payloads(&state, joined).map(State::finish);
+        }
         // The refusal is not cached, so the same request can be retried.
         state = State::begin(rows, id, at)?;
         state.effect(Effect::Reply(Reply::Refused(Refusal::PayloadMissing)));
@@ -79,6 +83,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::PutSchedule(c) => client(state, call(&c.request), |s| schedules::apply::put(s, c)),
         Command::ChangeSchedule(c) => client(state, call(&c.request), |s| schedules::apply::change(s, c)),
         Command::CompleteOrchestrationTurn(c) => answer(state, |s| complete_orchestration_turn::apply(s, c)),
+        Command::CompleteTurns(c) => complete_turns::apply(state, c),
         Command::CompleteActivity(c) => answer(state, |s| complete_activity::apply(s, c)),
         Command::CompleteActivities(c) => complete_activity::apply_all(state, c),
         Command::ReceiveMessages(c) => receive_messages::apply(state, c),

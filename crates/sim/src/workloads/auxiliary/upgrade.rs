@@ -20,7 +20,9 @@ use crate::violation::{Violation, require};
 
 /// The first edition that understands all of a command.
 fn since(command: &Command) -> u32 {
-    if matches!(command, Command::Purge(Purge { only: Some(_), .. })) {
+    if matches!(command, Command::CompleteTurns(_)) {
+        5
+    } else if matches!(command, Command::Purge(Purge { only: Some(_), .. })) {
         3
     } else if matches!(command, Command::CompleteActivities(_)) {
         2
@@ -57,19 +59,19 @@ impl World {
         }
     }
 
-    /// Checks EntriesAreKnown on a replica's log outputs.
-    pub(crate) fn look_at_editions(&self, outputs: &[LogOutput]) -> Result<(), Violation> {
+    /// Checks EntriesAreKnown on a replica's log outputs, and marks joined turns.
+    pub(crate) fn look_at_editions(&mut self, outputs: &[LogOutput]) -> Result<(), Violation> {
         let edition = self.errands.edition;
-        if edition == EDITION {
-            return Ok(());
-        }
         for record in outputs.iter().flat_map(|output| &output.records) {
             let Record::Entries { entries, .. } = record else { continue };
-            let mut commands = entries.iter().filter_map(|it| Entry::decode(proposed(it)?).ok()?.command);
-            let unknown = commands.find(|command| since(command) > edition);
-            require(unknown.is_none(), "EntriesAreKnown", || {
-                format!("some node is of edition {edition}, and {unknown:?} is written")
-            })?;
+            for command in entries.iter().filter_map(|it| Entry::decode(proposed(it)?).ok()?.command) {
+                if matches!(command, Command::CompleteTurns(_)) {
+                    self.marks.reach("turns shared an entry");
+                }
+                require(since(&command) <= edition, "EntriesAreKnown", || {
+                    format!("some node is of edition {edition}, and {command:?} is written")
+                })?;
+            }
         }
         Ok(())
     }
