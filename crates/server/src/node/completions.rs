@@ -7,28 +7,83 @@
 use engine::id::InstanceId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
+use engine::payload;
 
-use super::hub::Hub;
+use super::hub::{Hub, mismatch};
 use super::request_counts::Counted;
-use crate::dispatch::Token;
-use crate::partition::messages::Unavailable;
+use crate::dispatch::{CommandSpan, Token};
+use crate::partition::joining::joins;
+use crate::partition::messages::{Outcome, Request, Unavailable};
 use crate::peers::route::Answered;
+
+/// A worker's result that may be sent in a batch: it is cheap to apply and has no payload to upload.
+#[derive(Debug)]
+pub struct SmallResult {
+    request: Box<Request>,
+    counted: Counted,
+}
+
+impl SmallResult {
+    /// Results in one batch, which a runner applies without a pause.
+    pub const BATCH_MAX: usize = 128;
+}
+
+impl TryFrom<Box<Command>> for SmallResult {
+    type Error = Box<Command>;
+
+    fn try_from(mut command: Box<Command>) -> Result<Self, Box<Command>> {
+        let mut is_small = joins(&command);
+        // Text that could pass for a reference must be uploaded, however short it is.
+        payload::visit_texts(&mut command, &mut |text| is_small = is_small && !payload::has_mark(text));
+        if !is_small {
+            return Err(command);
+        }
+        Ok(Self { counted: Counted::of(&command), request: Box::new(Request::Partition(*command)) })
+    }
+}
 
 impl Hub {
     /// Sends a worker's result to its partition and waits until it is durable.
     pub async fn answer(&self, token: &Token, command: Box<Command>) -> Result<Reply, Unavailable> {
-        let counted = Counted::of(&command);
-        let span = self.dispatch().tracer().and_then(|tracer| tracer.result(token));
-        let answering = Answering::begin(self, token);
+        let observed = (Counted::of(&command), self.result_span(token));
+        let mut answering = Answering::begin(self, std::slice::from_ref(token));
         let answered = Answered { dispatch: self.dispatch(), token };
         let reply = self.ask_member(self.member(token.partition)?, command, Some(answered)).await;
-        if let Some(span) = span {
-            span.finish(reply.as_ref());
-        }
-        let reply = reply?;
-        answering.spoken();
-        counted.count(&reply, self.metrics());
-        Ok(reply)
+        answering.finish_next(observed, &reply);
+        reply
+    }
+
+    /// Like [`Self::answer`] for results of one partition, with a token each. Replies are in the same order.
+    pub async fn answer_all(
+        &self,
+        tokens: &[Token],
+        results: Vec<SmallResult>,
+    ) -> Vec<Result<Reply, Unavailable>> {
+        let Some(first) = tokens.first() else { return Vec::new() };
+        debug_assert!(
+            tokens.len() == results.len() && tokens.iter().all(|it| it.partition == first.partition)
+        );
+        let (requests, observed): (Vec<_>, Vec<_>) = std::iter::zip(results, tokens)
+            .map(|(result, token)| (result.request, (result.counted, self.result_span(token))))
+            .unzip();
+        let mut answering = Answering::begin(self, tokens);
+        let outcomes = match self.member(first.partition) {
+            Ok(member) => member.route.ask_all(&self.admission, requests, self.dispatch(), tokens).await,
+            Err(why) => vec![Err(why); tokens.len()],
+        };
+        let replies = outcomes.into_iter().zip(observed).map(|(outcome, observed)| {
+            let reply = outcome.and_then(|outcome| match outcome {
+                Outcome::Partition(reply) => Ok(reply),
+                Outcome::Catalog(_) => Err(mismatch()),
+            });
+            answering.finish_next(observed, &reply);
+            reply
+        });
+        replies.collect()
+    }
+
+    fn result_span(&self, token: &Token) -> Option<CommandSpan> {
+        self.dispatch().tracer()?.result(token)
     }
 
     /// Handles a work item that its worker abandoned.
@@ -72,30 +127,48 @@ impl Hub {
     }
 }
 
-/// A result in flight to its partition. If dropped before the reply, the item is dispatched again:
-/// at worst it runs twice and the second result is refused.
+/// Results in flight to their partition. An item whose result gets no reply is dispatched again: at worst it
+/// runs twice and the second result is refused.
 struct Answering<'a> {
     hub: &'a Hub,
-    token: &'a Token,
-    open: bool,
+    unfinished: &'a [Token],
 }
 
 impl<'a> Answering<'a> {
-    fn begin(hub: &'a Hub, token: &'a Token) -> Self {
-        hub.gateway.answered(hub.dispatch(), token);
-        hub.dispatch().answered(token);
-        Self { hub, token, open: true }
+    fn begin(hub: &'a Hub, tokens: &'a [Token]) -> Self {
+        for token in tokens {
+            hub.gateway.answered(hub.dispatch(), token);
+            hub.dispatch().answered(token);
+        }
+        Self { hub, unfinished: tokens }
     }
 
-    fn spoken(mut self) {
-        self.open = false;
+    /// Records the outcome of the first unfinished result.
+    fn finish_next(
+        &mut self,
+        (counted, span): (Counted, Option<CommandSpan>),
+        reply: &Result<Reply, Unavailable>,
+    ) {
+        let Some((token, rest)) = self.unfinished.split_first() else { return };
+        self.unfinished = rest;
+        if let Some(span) = span {
+            span.finish(reply.as_ref());
+        }
+        match reply {
+            Ok(reply) => counted.count(reply, self.hub.metrics()),
+            Err(_) => self.redispatch(token),
+        }
+    }
+
+    fn redispatch(&self, token: &Token) {
+        if !self.hub.gives_back(token, false) {
+            self.hub.dispatch().unanswered(token);
+        }
     }
 }
 
 impl Drop for Answering<'_> {
     fn drop(&mut self) {
-        if self.open && !self.hub.gives_back(self.token, false) {
-            self.hub.dispatch().unanswered(self.token);
-        }
+        self.unfinished.iter().for_each(|token| self.redispatch(token));
     }
 }

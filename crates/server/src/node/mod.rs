@@ -53,6 +53,7 @@ use tokio::sync::watch;
 use self::budget::DiskRoom;
 use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place, ReplicaRegistry};
+pub use self::completions::SmallResult;
 pub use self::hub::Hub;
 pub use self::hub_tasks::follow_late_changes;
 pub(crate) use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};

@@ -14,6 +14,9 @@ use crate::dispatch::{Grant, Work};
 /// More mail than a runner that works ever has.
 const FLOOD: usize = 1 << 18;
 
+/// The outcomes of a batch of commands, in its order.
+pub type Outcomes = Vec<Result<Outcome, Unavailable>>;
+
 /// Where one partition is reached.
 #[derive(Debug, Clone)]
 pub struct Address {
@@ -39,6 +42,15 @@ pub enum Delivery {
         request: Box<Request>,
         /// Receives the outcome.
         waiting: Waiting<Outcome>,
+    },
+    /// Worker results whose caller waits for all of them.
+    AskAll {
+        /// The partition's runner slot.
+        slot: u64,
+        /// The commands to propose.
+        requests: Vec<Box<Request>>,
+        /// Receives the outcomes.
+        waiting: Waiting<Outcomes>,
     },
     /// A read.
     Question {
@@ -102,12 +114,17 @@ pub(super) enum MailFlow {
 }
 
 impl Delivery {
+    /// How many single messages it stands for.
+    pub(super) fn weight(&self) -> usize {
+        if let Self::AskAll { requests, .. } = self { requests.len() } else { 1 }
+    }
+
     /// `None`: it waits for nothing, as votes, heartbeats and the fence of a new owner.
     pub(super) fn flow(&self) -> Option<MailFlow> {
         match self {
             Self::Ask { slot, request, .. } => request.raises().is_none().then_some(MailFlow::Work(*slot)),
             Self::Event { slot, event } => event.can_wait().then_some(MailFlow::Work(*slot)),
-            Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
+            Self::AskAll { slot, .. } | Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
             Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
             Self::Compare { .. }
             | Self::Visit { .. }
@@ -180,6 +197,11 @@ impl Address {
     /// Asks for a command, with someone waiting.
     pub fn ask(&self, request: Box<Request>, waiting: Waiting<Outcome>) {
         self.tray.post(Delivery::Ask { slot: self.slot, request, waiting });
+    }
+
+    /// Submits commands that the runner handles without a pause, so they must be few and cheap.
+    pub fn ask_all(&self, requests: Vec<Box<Request>>, waiting: Waiting<Outcomes>) {
+        self.tray.post(Delivery::AskAll { slot: self.slot, requests, waiting });
     }
 
     /// Submits a query.

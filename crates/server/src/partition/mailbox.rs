@@ -100,6 +100,11 @@ impl<T> Mailbox<T> {
         self.queue().items.len()
     }
 
+    /// The total weight of the first `items` items.
+    pub(super) fn weight(&self, items: usize, weigh: fn(&T) -> usize) -> usize {
+        self.queue().items.iter().take(items).map(weigh).sum()
+    }
+
     /// Moves everything into `into` (which must be empty), waiting at most `patience` for a first
     /// item; `None` waits as long as it takes. Who has mail is not asked for patience.
     pub fn receive(&self, into: &mut Vec<T>, patience: impl Fn() -> Option<Duration>) {
@@ -168,9 +173,12 @@ pub struct Admission {
     max: usize,
 }
 
-/// One admitted request; leaving is dropping.
+/// Admitted requests. Dropping it frees their places.
 #[derive(Debug)]
-pub struct Admitted(Arc<AtomicUsize>);
+pub struct Admitted {
+    inside: Arc<AtomicUsize>,
+    count: usize,
+}
 
 impl Admission {
     /// Lets at most `max` in.
@@ -185,17 +193,22 @@ impl Admission {
 
     /// A place, or `None` where all are taken.
     pub fn enter(&self) -> Option<Admitted> {
-        if self.inside.fetch_add(1, Ordering::Relaxed) >= self.max {
-            self.inside.fetch_sub(1, Ordering::Relaxed);
+        self.enter_many(1)
+    }
+
+    /// Places for `count` requests, or `None` unless all of them fit.
+    pub fn enter_many(&self, count: usize) -> Option<Admitted> {
+        if self.inside.fetch_add(count, Ordering::Relaxed) + count > self.max {
+            self.inside.fetch_sub(count, Ordering::Relaxed);
             return None;
         }
-        Some(Admitted(Arc::clone(&self.inside)))
+        Some(Admitted { inside: Arc::clone(&self.inside), count })
     }
 }
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.inside.fetch_sub(self.count, Ordering::Relaxed);
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::id::{Epoch, InstanceId, NodeId};
+use futures_util::future::join_all;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -19,7 +20,7 @@ use super::request_ids::{RequestIds, is_sent_again};
 use super::routing::{Key, Leading, Rank};
 use crate::dispatch::{Dispatch, Token};
 use crate::observe::codes;
-use crate::partition::address::{Address, Waiting};
+use crate::partition::address::{Address, Outcomes, Waiting};
 use crate::partition::core::Halt;
 use crate::partition::executor::LeadershipListener;
 use crate::partition::mailbox::Admission;
@@ -292,7 +293,7 @@ impl Route {
         let going = |asked| Going { admission, asked, answered, may_repeat, held_until, repeat_until };
         let mut unknown = false;
         let going = match self.post(admission, asked)? {
-            Posted::Here(told, copy) => match (self.told_here::<A>(told).await, copy.map(going)) {
+            Posted::Here(told, copy) => match (self.told_here(told, A::LOST).await, copy.map(going)) {
                 (Err(why), Some(going)) if going.goes_on(&why) => {
                     unknown = why == Unavailable::Unknown;
                     going
@@ -301,8 +302,55 @@ impl Route {
             },
             Posted::Back(asked) => going(asked),
         };
-        // In a box: who is led here does not carry it around.
-        let going = Box::pin(self.ask_until(going, &mut unknown));
+        // Boxed, so that calls to a local leader do not pay for the size of this future.
+        Box::pin(self.retry(going, unknown)).await
+    }
+
+    /// Sends worker results, one for each token. A local leader gets them as one message. Otherwise, and after
+    /// a leader change, each is routed as by [`Self::ask`].
+    pub async fn ask_all(
+        &self,
+        admission: &Admission,
+        mut requests: Vec<Box<Request>>,
+        dispatch: &Dispatch,
+        tokens: &[Token],
+    ) -> Outcomes {
+        let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
+        let posted = self.at_home(|address| {
+            let (waiting, told) = Waiting::new(admission.enter_many(requests.len())?);
+            // Without other nodes nothing is retried.
+            let sent = if self.gateway.is_alone() { std::mem::take(&mut requests) } else { requests.clone() };
+            address.ask_all(sent, waiting);
+            Some(told)
+        });
+        let outcomes = match posted.flatten() {
+            Some(told) => self.told_here(told, Unavailable::Unknown).await,
+            None => Err(Unavailable::NotLeading),
+        };
+        let mut outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); tokens.len()]);
+        let mut retries = Vec::new();
+        for ((asked, token), outcome) in requests.into_iter().zip(tokens).zip(&mut outcomes) {
+            let answered = Some(Answered { dispatch, token });
+            // The partition deduplicates worker results.
+            let going = Going { admission, asked, answered, may_repeat: true, held_until, repeat_until };
+            if outcome.as_ref().is_err_and(|why| going.goes_on(why)) {
+                retries.push(self.retry_into(going, outcome));
+            }
+        }
+        join_all(retries).await;
+        outcomes
+    }
+
+    /// Replaces a failed attempt's outcome with the final one.
+    async fn retry_into(&self, going: Going<'_, Request>, outcome: &mut Result<Outcome, Unavailable>) {
+        let unknown = matches!(outcome, Err(Unavailable::Unknown));
+        *outcome = self.retry(going, unknown).await;
+    }
+
+    /// Follows the leader until the hold ends. `unknown`: an earlier attempt may have been applied.
+    async fn retry<A: Asked>(&self, going: Going<'_, A>, mut unknown: bool) -> Result<A::Told, Unavailable> {
+        let held_until = going.held_until;
+        let going = self.ask_until(going, &mut unknown);
         match tokio::time::timeout_at(held_until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
@@ -324,15 +372,16 @@ impl Route {
     }
 
     /// What the local replica says. If its runner goes away or stands still, it may be in the log or not.
-    async fn told_here<A: Asked>(
+    async fn told_here<T>(
         &self,
-        told: oneshot::Receiver<Result<A::Told, Unavailable>>,
-    ) -> Result<A::Told, Unavailable> {
+        told: oneshot::Receiver<Result<T, Unavailable>>,
+        lost: Unavailable,
+    ) -> Result<T, Unavailable> {
         let told = match self.gateway.is_alone() {
             true => Some(told.await),
             false => Box::pin(self.unless_replaced(self.gateway.me(), told)).await,
         };
-        told.and_then(Result::ok).unwrap_or(Err(A::LOST))
+        told.and_then(Result::ok).unwrap_or(Err(lost))
     }
 
     /// What a node's replica says; `None`: another leads, and it does not say so. Its node may be heard all the time.
@@ -380,7 +429,7 @@ impl Route {
                 Some(None) => match self.post(going.admission, going.asked.clone()) {
                     Ok(Posted::Here(told, _)) => {
                         *unknown = true;
-                        self.told_here::<A>(told).await
+                        self.told_here(told, A::LOST).await
                     }
                     Ok(Posted::Back(_)) => continue,
                     Err(why) => Err(why),

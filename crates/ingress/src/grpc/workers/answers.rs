@@ -13,6 +13,7 @@ use server::config::IdReusePolicy;
 use server::dispatch::{Invalid, Task, Token};
 use server::node::Hub;
 use server::observe::codes;
+use server::partition::messages::Unavailable;
 use tonic::Status;
 
 use super::parts::{Joined, PartOf, Parts};
@@ -44,14 +45,15 @@ pub(in crate::grpc) async fn complete_activity(
 /// Brings an activity's outcome to its partition; returns once it is durable. `site`: its worker's.
 pub(super) fn settle_activity(
     hub: &Hub,
-    answer: ActivityAnswer,
+    mut answer: ActivityAnswer,
     site: String,
 ) -> impl Future<Output = Result<(), Status>> {
-    settle(hub, check_activity(hub, answer, site))
+    let signed = std::mem::take(&mut answer.completion_token);
+    settle(hub, check_activity(hub, &signed, answer, site))
 }
 
 /// What an answer comes to; `None`: nothing that its partition has to hear.
-type Checked = Result<Option<(Token, Box<Command>)>, Status>;
+pub(super) type Checked = Result<Option<(Token, Box<Command>)>, Status>;
 
 /// Apart from the checks, so that who waits for the commit keeps no room for the answer.
 async fn settle(hub: &Hub, checked: Checked) -> Result<(), Status> {
@@ -59,8 +61,9 @@ async fn settle(hub: &Hub, checked: Checked) -> Result<(), Status> {
     answer_with(hub, &token, command).await
 }
 
-fn check_activity(hub: &Hub, answer: ActivityAnswer, site: String) -> Checked {
-    let token = token(hub, &answer.completion_token)?;
+/// Validates a result. `signed` is the completion token, which the caller has taken out of it.
+pub(super) fn check_activity(hub: &Hub, signed: &str, answer: ActivityAnswer, site: String) -> Checked {
+    let token = token(hub, signed)?;
     same_instance(&token, &answer.instance)?;
     let Task::Activity { scheduled_by, ordinal, task } = token.task else {
         return Err(invalid("the completion token is not for an activity"));
@@ -133,16 +136,18 @@ pub(super) fn told(
 pub(super) fn settle_turn(
     shared: &Shared,
     hub: &Hub,
-    answer: TurnAnswer,
+    mut answer: TurnAnswer,
 ) -> impl Future<Output = Result<(), Status>> {
-    settle(hub, check_turn(shared, hub, answer))
+    let signed = std::mem::take(&mut answer.completion_token);
+    settle(hub, check_turn(shared, hub, &signed, answer))
 }
 
-fn check_turn(shared: &Shared, hub: &Hub, answer: TurnAnswer) -> Checked {
-    if answer.completion_token.is_empty() {
+/// Like [`check_activity`], for a turn or a part of one.
+pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnAnswer) -> Checked {
+    if signed.is_empty() {
         return Err(unnamed(hub, &answer));
     }
-    let token = token(hub, &answer.completion_token)?;
+    let token = token(hub, signed)?;
     same_instance(&token, &answer.instance)?;
     let Task::Turn { turn: number, delivered, started_at } = token.task else {
         return Err(invalid("the completion token is not for an orchestration turn"));
@@ -283,7 +288,13 @@ fn invalid(told: &str) -> Status {
 }
 
 pub(super) async fn answer_with(hub: &Hub, token: &Token, command: Box<Command>) -> Result<(), Status> {
-    match hub.answer(token, command).await.map_err(|error| status::unavailable(&error))? {
+    let reply = hub.answer(token, command).await;
+    check_reply(hub, token, reply)
+}
+
+/// Maps a partition's reply to the status that the worker gets.
+pub(super) fn check_reply(hub: &Hub, token: &Token, reply: Result<Reply, Unavailable>) -> Result<(), Status> {
+    match reply.map_err(|error| status::unavailable(&error))? {
         Reply::Done | Reply::Unchanged => Ok(()),
         Reply::Refused(Refusal::StaleWorkItem | Refusal::InstanceNotFound | Refusal::EpochOver) => {
             Err(status::stale())

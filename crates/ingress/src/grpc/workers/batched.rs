@@ -14,7 +14,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream::{BoxStream, FuturesUnordered, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
-use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::worker::{Refusal, ToWorker};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -24,9 +23,10 @@ use server::partition::messages::Unavailable;
 use tokio_stream::Stream;
 use tonic::Status;
 
+use super::answers;
+use super::result_batches::{ResultBatches, Settled};
 use super::stream::{self, WorkItems};
-use super::wire::{ActivityAnswer, FromWorker, TurnAnswer};
-use super::{answers, batch};
+use super::wire::FromWorker;
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::status;
@@ -82,7 +82,7 @@ fn messages(body: Incoming, shared: Arc<Shared>) -> Messages {
 }
 
 type Messages = BoxStream<'static, Result<FromWorker, Status>>;
-type Answering = Pin<Box<dyn Future<Output = (u64, Option<Refusal>)> + Send>>;
+type Answering = Pin<Box<dyn Future<Output = Settled> + Send>>;
 
 /// One worker's stream.
 struct Work {
@@ -109,6 +109,8 @@ struct Work {
 struct Unsettled {
     /// How many answers of a message are open. Invariant: never 0.
     open: BTreeMap<u64, usize>,
+    /// The sum over `open`.
+    total: usize,
     /// The highest number that came, and the one that the worker was told.
     last: u64,
     told: u64,
@@ -117,14 +119,16 @@ struct Unsettled {
 impl Unsettled {
     fn opened(&mut self, number: u64, answers: usize) {
         self.last = self.last.max(number);
+        self.total += answers;
         if answers > 0 {
             *self.open.entry(number).or_default() += answers;
         }
     }
 
-    fn settled(&mut self, number: u64) {
+    fn settled(&mut self, number: u64, answers: usize) {
+        self.total -= answers;
         if let Some(left) = self.open.get_mut(&number) {
-            *left -= 1;
+            *left -= answers;
             if *left == 0 {
                 self.open.remove(&number);
             }
@@ -144,7 +148,7 @@ impl Unsettled {
 impl Work {
     /// Takes what the worker says until it pauses.
     fn hear(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
-        while self.answering.len() < ANSWERING_MAX {
+        while self.unsettled.total < ANSWERING_MAX {
             let Some(incoming) = &mut self.incoming else { return Ok(()) };
             match incoming.poll_next_unpin(context) {
                 Poll::Ready(Some(message)) => self.take(message?)?,
@@ -175,18 +179,19 @@ impl Work {
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         self.unsettled.opened(number, answers);
-        for answer in turns {
-            let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            self.answering.push(Box::pin(settle_turn(shared, hub, number, answer)));
+        let mut results = ResultBatches::new(&self.hub, number);
+        for mut answer in turns {
+            let signed = std::mem::take(&mut answer.completion_token);
+            results.add(answers::check_turn(&self.shared, &self.hub, &signed, answer), signed);
         }
-        for answer in activities {
-            let (hub, site) = (Arc::clone(&self.hub), self.site.clone());
-            self.answering.push(Box::pin(settle_activity(hub, number, answer, site)));
+        for mut answer in activities {
+            let signed = std::mem::take(&mut answer.completion_token);
+            results.add(answers::check_activity(&self.hub, &signed, answer, self.site.clone()), signed);
         }
         for answer in batches {
-            let (shared, hub) = (Arc::clone(&self.shared), Arc::clone(&self.hub));
-            self.answering.push(Box::pin(settle_batch(shared, hub, number, answer)));
+            results.add_entity_batch(Arc::clone(&self.shared), answer);
         }
+        self.answering.extend(results.finish());
         for token in returned {
             answers::give_back(&self.hub, &token);
         }
@@ -195,9 +200,11 @@ impl Work {
 
     /// Takes note of the answers that are settled by now.
     fn settle(&mut self, context: &mut Context<'_>) {
-        while let Poll::Ready(Some((number, refusal))) = self.answering.poll_next_unpin(context) {
-            self.unsettled.settled(number);
-            self.refused.extend(refusal);
+        while let Poll::Ready(Some(Settled { message, count, refused })) =
+            self.answering.poll_next_unpin(context)
+        {
+            self.unsettled.settled(message, count);
+            self.refused.extend(refused);
         }
     }
 
@@ -286,44 +293,6 @@ async fn look_after(work: Weak<Mutex<Work>>) {
     }
 }
 
-async fn settle_turn(
-    shared: Arc<Shared>,
-    hub: Arc<Hub>,
-    number: u64,
-    answer: TurnAnswer,
-) -> (u64, Option<Refusal>) {
-    let token = answer.completion_token.clone();
-    let settled = answers::settle_turn(&shared, &hub, answer).await;
-    (number, settled.err().map(|status| refusal(token, &status)))
-}
-
-async fn settle_activity(
-    hub: Arc<Hub>,
-    number: u64,
-    answer: ActivityAnswer,
-    site: String,
-) -> (u64, Option<Refusal>) {
-    let token = answer.completion_token.clone();
-    let settled = answers::settle_activity(&hub, answer, site).await;
-    (number, settled.err().map(|status| refusal(token, &status)))
-}
-
-async fn settle_batch(
-    shared: Arc<Shared>,
-    hub: Arc<Hub>,
-    number: u64,
-    answer: EntityBatchResult,
-) -> (u64, Option<Refusal>) {
-    let token = answer.completion_token.clone();
-    let settled = batch::settle(&shared, &hub, answer).await;
-    (number, settled.err().map(|status| refusal(token, &status)))
-}
-
-fn refusal(completion_token: String, status: &Status) -> Refusal {
-    let code = status.code() as i32;
-    Refusal { completion_token, code, message: status.message().to_owned() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -333,10 +302,10 @@ mod tests {
         let mut unsettled = Unsettled::default();
         unsettled.opened(1, 2);
         unsettled.opened(2, 1);
-        unsettled.settled(2);
-        unsettled.settled(1);
+        unsettled.settled(2, 1);
+        unsettled.settled(1, 1);
         assert_eq!(unsettled.news(), None, "half of the first is open");
-        unsettled.settled(1);
+        unsettled.settled(1, 1);
         assert_eq!(unsettled.news(), Some(2));
         assert_eq!(unsettled.news(), None, "it was told");
     }

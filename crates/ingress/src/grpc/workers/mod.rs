@@ -1,6 +1,7 @@
 //! Worker calls: the work item stream and completions.
 //!
 //! - `stream`, `batched`: the published and the batched stream. `other_apps`: admission.
+//! - `result_batches`: the responses of one batched message, grouped by partition.
 //! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
 //! - `turn`, `message_limit`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
@@ -20,6 +21,7 @@ pub(super) mod message_limit;
 mod older_form;
 mod other_apps;
 pub(super) mod parts;
+mod result_batches;
 pub(super) mod standby;
 pub(super) mod stream;
 pub(super) mod token_recovery;

@@ -95,7 +95,7 @@ impl RunnerHandle {
 
     /// Runs one round inline, if the runner is idle and the batch is small.
     fn step_in(&self) -> bool {
-        let waiting = self.0.mail.len();
+        let waiting = self.0.mail.weight(LITTLE + 1, Delivery::weight);
         if waiting == 0 || waiting > LITTLE {
             return false;
         }

@@ -1,23 +1,15 @@
 //! A replica hosted by a runner: its core, effect executor and waiting callers.
 
-use std::collections::BTreeMap;
-
 use engine::time::Timestamp;
 
-use crate::partition::address::Waiting;
+use super::waiters::Waiters;
 use crate::partition::core::Partition;
 use crate::partition::executor::{EffectExecutor, Trouble};
-use crate::partition::messages::{Event, Outcome, Outputs, QueryResult, Settled, Ticket, Unavailable};
+use crate::partition::messages::{Event, Outputs};
 use crate::partition::replica::Pace;
 
 /// Output buffer capacity retained between batches.
 const OUTPUTS_KEPT: usize = 1_024;
-
-#[derive(Debug)]
-pub(super) enum Waiter {
-    Reply(Waiting<Outcome>),
-    Answer(Waiting<QueryResult>),
-}
 
 /// Whether a replica has a staged snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,8 +47,7 @@ pub(super) struct HostedReplica {
     pub(super) partition: Partition,
     pub(super) outside: EffectExecutor,
     pub(super) outputs: Outputs,
-    waiters: BTreeMap<Ticket, Waiter>,
-    next_ticket: u64,
+    pub(super) waiters: Waiters,
     pub(super) waits: Waits,
     rows: Rows,
     /// Which conditions were last reported as active.
@@ -71,8 +62,7 @@ impl HostedReplica {
             partition,
             outside,
             outputs: Outputs::default(),
-            waiters: BTreeMap::new(),
-            next_ticket: 0,
+            waiters: Waiters::default(),
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
             troubles: Default::default(),
@@ -80,14 +70,7 @@ impl HostedReplica {
         }
     }
 
-    pub(super) fn ticket(&mut self, waiter: Waiter) -> Ticket {
-        self.next_ticket += 1;
-        let ticket = Ticket(self.next_ticket);
-        self.waiters.insert(ticket, waiter);
-        ticket
-    }
-
-    /// Delivers an event that needs no reply.
+    /// Steps the core with an event.
     pub(super) fn hear(&mut self, event: Event, now: Timestamp) {
         if let Event::Brought { .. } = event {
             self.rows = Rows::Brought;
@@ -129,11 +112,7 @@ impl HostedReplica {
             outside.perform(partition, perform, now);
         }
         for (ticket, settled) in outputs.settled.drain(..) {
-            match (waiters.remove(&ticket), settled) {
-                (Some(Waiter::Reply(waiting)), Settled::Reply(outcome)) => waiting.tell(outcome),
-                (Some(Waiter::Answer(waiting)), Settled::Answer(outcome)) => waiting.tell(outcome),
-                (Some(_) | None, Settled::Reply(_) | Settled::Answer(_)) => {}
-            }
+            waiters.settle(ticket, settled);
         }
         // An idle replica of a replicated group needs none.
         let is_idle = self.waits.pace == Pace::Slow;
@@ -172,12 +151,7 @@ impl HostedReplica {
         if let Some(store) = self.partition.last_store() {
             self.outside.store(&self.partition, store);
         }
-        for waiter in self.waiters.into_values() {
-            match waiter {
-                Waiter::Reply(waiting) => waiting.tell(Err(Unavailable::Unknown)),
-                Waiter::Answer(waiting) => waiting.tell(Err(Unavailable::NotLeading)),
-            }
-        }
+        self.waiters.fail_all();
     }
 }
 

@@ -7,6 +7,7 @@
 pub mod handle;
 mod hosted_replica;
 mod slices;
+mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,9 +15,10 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::hosted_replica::{Company, HostedReplica, Waiter, Waits};
+use self::hosted_replica::{Company, HostedReplica, Waits};
 use self::slices::Slices;
-use super::address::{Delivery, MailFlow};
+use self::waiters::Waiter;
+use super::address::{Delivery, MailFlow, Waiting};
 use super::clock::{AgreedTime, StampClock};
 use super::mailbox::Mailbox;
 use super::messages::{Event, Query, Unavailable};
@@ -206,33 +208,28 @@ impl Runner {
                 enter(residents, slot)?.hear(event, now);
                 Some(slot)
             }
-            Delivery::Ask { slot, request, waiting } => match enter(residents, slot) {
-                None => {
-                    waiting.tell(Err(Unavailable::NotLeading));
-                    None
+            Delivery::Ask { slot, request, waiting } => {
+                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
+                let ticket = Some(resident.waiters.add(Waiter::Reply(waiting)));
+                resident.hear(Event::Asked { request, ticket }, now);
+                Some(slot)
+            }
+            Delivery::AskAll { slot, requests, waiting } => {
+                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
+                for (ticket, request) in resident.waiters.add_batch(requests.len(), waiting).zip(requests) {
+                    resident.hear(Event::Asked { request, ticket: Some(ticket) }, now);
                 }
-                Some(resident) => {
-                    let ticket = Some(resident.ticket(Waiter::Reply(waiting)));
-                    let event = Event::Asked { request, ticket };
-                    resident.partition.step(event, now, &mut resident.outputs);
-                    Some(slot)
+                Some(slot)
+            }
+            Delivery::Question { slot, mut question, waiting } => {
+                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
+                if let Query::Fitness(fitness) = &mut *question {
+                    resident.outside.judge(fitness);
                 }
-            },
-            Delivery::Question { slot, mut question, waiting } => match enter(residents, slot) {
-                None => {
-                    waiting.tell(Err(Unavailable::NotLeading));
-                    None
-                }
-                Some(resident) => {
-                    if let Query::Fitness(fitness) = &mut *question {
-                        resident.outside.judge(fitness);
-                    }
-                    let ticket = resident.ticket(Waiter::Answer(waiting));
-                    let event = Event::Questioned { question: *question, ticket };
-                    resident.partition.step(event, now, &mut resident.outputs);
-                    Some(slot)
-                }
-            },
+                let ticket = resident.waiters.add(Waiter::Answer(waiting));
+                resident.hear(Event::Questioned { question: *question, ticket }, now);
+                Some(slot)
+            }
             Delivery::Claim { slot, work, grant } => match enter(residents, slot) {
                 None => {
                     grant.nothing();
@@ -254,6 +251,19 @@ impl Runner {
             Delivery::Stop => None,
         }
     }
+}
+
+/// Like [`enter`], but fails the caller if the replica is gone.
+fn enter_or_refuse<T>(
+    residents: &mut BTreeMap<u64, Box<HostedReplica>>,
+    slot: u64,
+    waiting: Waiting<T>,
+) -> Option<(&mut HostedReplica, Waiting<T>)> {
+    let Some(resident) = enter(residents, slot) else {
+        waiting.tell(Err(Unavailable::NotLeading));
+        return None;
+    };
+    Some((resident, waiting))
 }
 
 /// Looks up a replica, and attributes panics on this thread to it.
