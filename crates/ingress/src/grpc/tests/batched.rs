@@ -131,6 +131,39 @@ async fn an_answer_that_does_not_count_is_named_and_the_others_of_its_list_count
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_may_mix_small_large_and_stale_turns() {
+    let bench = Bench::new().await;
+    let mut worker = Lister::connect(&bench).await;
+    bench.start("purged", "hello").await;
+    let (_, stale) = worker.next().await;
+    let mut message = turn(&stale, vec![done("0")]);
+    worker.say(message.clone()).await;
+    worker.all_settled().await;
+    let request = Some(proto::purge_instances_request::Request::InstanceId("purged".into()));
+    let purge = proto::PurgeInstancesRequest { request, ..Default::default() };
+    bench.client.clone().purge_instances(purge).await.expect("it has ended");
+
+    let like_a_reference = format!("\u{10FFFF}{}", "0".repeat(72));
+    let outputs: Vec<String> =
+        (0..6).map(|number| number.to_string()).chain(["x".repeat(100_000), like_a_reference]).collect();
+    for (id, output) in outputs.iter().enumerate() {
+        bench.start(&id.to_string(), "hello").await;
+        message.turns.extend(turn(&worker.next().await.1, vec![done(output)]).turns);
+    }
+    message.turns.rotate_right(4);
+    worker.say(message).await;
+    worker.all_settled().await;
+
+    let refused: Vec<_> = worker.refused.iter().map(|it| (&it.completion_token, it.code)).collect();
+    assert_eq!(refused, [(&stale, Code::NotFound as i32)]);
+    for (id, output) in outputs.into_iter().enumerate() {
+        assert_eq!(bench.wait(&id.to_string()).await.output, Some(output));
+    }
+    drop(worker);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_streams_turn_goes_to_the_next_and_a_broken_one_is_told_why() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;

@@ -4,6 +4,7 @@
 mod backpressure;
 mod editions;
 mod halting;
+mod joining;
 mod leadership;
 mod owners;
 mod pages;
@@ -175,12 +176,16 @@ impl Solo {
     }
 
     fn answer_to_turn(&mut self, actions: Vec<Action>) -> Command {
-        let work = Work::Turn { instance: order() };
+        self.answer_to_turn_of("order-1", actions)
+    }
+
+    fn answer_to_turn_of(&mut self, instance: &str, actions: Vec<Action>) -> Command {
+        let work = Work::Turn { instance: InstanceId::parse(instance).expect("an id") };
         let Ok(Some(Item::Turn(turn, epoch))) = self.partition.build(&work, self.now) else {
             panic!("there is no turn to do")
         };
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
-            instance: "order-1".to_owned(),
+            instance: instance.to_owned(),
             execution: turn.execution.to_string(),
             epoch: TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term },
             turn: turn.turn,
