@@ -15,7 +15,7 @@ use server::hex;
 use server::node::credentials::AuthError;
 use server::node::{HUB_DEFAULT, Hub};
 use server::observe::codes;
-use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::compression::InflatedShare;
@@ -55,6 +55,8 @@ pub(super) struct Call {
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
     visitor: Option<Arc<ClientConnection>>,
+    /// The `taskhub` entry, spelt as the catalog has it.
+    hub_name: Option<Box<str>>,
 }
 
 impl Call {
@@ -68,13 +70,13 @@ impl Call {
                 Box::pin(visitor.identify(metadata.as_ref())).await.map_err(status::unproved)?,
             ),
         };
-        let mut call = Self { shared, rpc, metadata, principal, latest, unread, visitor };
+        let mut call = Self { shared, rpc, metadata, principal, latest, unread, visitor, hub_name: None };
+        call.hub_name = call.text("taskhub").map(Box::from);
         // Creating and deleting a hub take its exact name.
-        if rpc.action() != Action::Administer && call.metadata.contains_key("taskhub") {
+        if rpc.action() != Action::Administer && call.hub_name.is_some() {
             let name = call.shared.node.respell_hub(call.hub_name()).await;
-            let name = name.map_err(|error| status::unavailable(&error))?;
-            if let Some(name) = name.and_then(|name| AsciiMetadataValue::try_from(name).ok()) {
-                call.metadata.insert("taskhub", name);
+            if let Some(name) = name.map_err(|error| status::unavailable(&error))? {
+                call.hub_name = Some(name.into());
             }
         }
         call.authorize(Resource::Hub(call.hub_name()))?;
@@ -137,7 +139,7 @@ impl Call {
 
     /// The name of the hub that is meant.
     pub(super) fn hub_name(&self) -> &str {
-        self.text("taskhub").filter(|name| !name.is_empty()).unwrap_or(HUB_DEFAULT)
+        self.hub_name.as_deref().filter(|name| !name.is_empty()).unwrap_or(HUB_DEFAULT)
     }
 
     /// Whether the caller may do what this call does on `resource`.

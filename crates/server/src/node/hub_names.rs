@@ -11,10 +11,16 @@ impl Node {
     /// An exact match always wins. It may be deleted, or not yet open on this node, so only the catalog can
     /// rule it out. Authorize the caller for the returned name.
     pub async fn respell_hub(&self, name: &str) -> Result<Option<String>, Unavailable> {
-        if !self.has_only_other_spelling_open(name) {
+        let has_other_spelling = {
+            let open = self.hubs.read().unwrap_or_else(PoisonError::into_inner);
+            if open.contains_key(name) {
+                return Ok(None);
+            }
+            open.keys().any(|other| other.eq_ignore_ascii_case(name))
+        };
+        if !has_other_spelling {
             // A standby has no hub open, and would create one under the other spelling.
-            let is_open = self.open_hub_named(name).is_some();
-            return if is_open { Ok(None) } else { Box::pin(self.respell_linked(name)).await };
+            return Box::pin(self.respell_linked(name)).await;
         }
         let mut hubs = Box::pin(self.unless_older(self.hubs())).await?;
         hubs.retain(|hub| hub.name == name || hub.deleted.is_none() && hub.name.eq_ignore_ascii_case(name));
@@ -22,10 +28,5 @@ impl Node {
             [only] if only.name != name => Some(only.name.clone()),
             _ => None,
         })
-    }
-
-    fn has_only_other_spelling_open(&self, name: &str) -> bool {
-        let open = self.hubs.read().unwrap_or_else(PoisonError::into_inner);
-        !open.contains_key(name) && open.keys().any(|other| other.eq_ignore_ascii_case(name))
     }
 }

@@ -44,14 +44,18 @@ fn turns_share_an_entry_from_edition_5_despite_a_stale_turn_and_an_activity_betw
         let replies = vec![Reply::Done, Reply::Refused(Refusal::StaleWorkItem), Reply::Done, Reply::Done];
         assert_eq!(found, (entries, replies), "edition {edition}");
         for (id, ended) in [("a", Ended::Accepted), ("purged", Ended::Refused), ("b", Ended::Accepted)] {
-            assert!(solo.performed.contains(&Perform::TurnEnded(InstanceId::parse(id).unwrap(), ended)), "{id}");
+            assert!(
+                solo.performed.contains(&Perform::TurnEnded(InstanceId::parse(id).unwrap(), ended)),
+                "{id}"
+            );
         }
     }
 }
 
 #[test]
 fn a_fan_out_or_failure_gets_its_own_entry() {
-    let failed = CompleteOrchestration { orchestration_status: StatusName::Failed.wire(), ..Default::default() };
+    let failed =
+        CompleteOrchestration { orchestration_status: StatusName::Failed.wire(), ..Default::default() };
     for actions in [vec![charge(); 17], vec![action(1, ActionKind::CompleteOrchestration(failed))]] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         let turns = vec![solo.first_turn("a", vec![charge()]), solo.first_turn("b", actions)];
