@@ -26,9 +26,13 @@ pub struct RealDisk;
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
-    /// Some network file systems give one file several numbers.
-    has_one_number: bool,
+    /// As of opening. `None` on network file systems that give one file several inode numbers.
+    id: Option<FileId>,
 }
+
+/// Device and inode. No other file gets them while this one is open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct FileId(u64, u64);
 
 /// Keeps what is locked open; closing it gives the lock back.
 #[derive(Debug)]
@@ -68,8 +72,11 @@ impl File for RealFile {
     fn is_at(&self, path: &Path) -> bool {
         let is_gone =
             |error: io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
-        is_same(&self.file, path)
-            .map_or_else(|error| !is_gone(error), |is_same| is_same || !self.has_one_number)
+        // Some file systems renumber an open file, so a mismatch needs a second look.
+        let is_same = |named| {
+            self.id.is_none_or(|id| id == named) || !FileId::of(&self.file).is_ok_and(|id| id != named)
+        };
+        FileId::at(path).map_or_else(|error| !is_gone(error), is_same)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -89,19 +96,30 @@ impl File for RealFile {
     }
 }
 
-/// Whether both have the same device and inode.
-fn is_same(file: &fs::File, path: &Path) -> io::Result<bool> {
-    // Querying timestamps would make Linux update them on the next write.
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
-        let numbers = |found: Statx| (found.stx_dev_major, found.stx_dev_minor, found.stx_ino);
-        if let Ok(open) = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::INO) {
-            return Ok(numbers(open) == numbers(statx(CWD, path, AtFlags::empty(), StatxFlags::INO)?));
+impl FileId {
+    fn of(file: &fs::File) -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
+        if let Some(id) = Self::query(file, Path::new("")) {
+            return Ok(id);
         }
+        file.metadata().map(|found| Self(found.dev(), found.ino()))
     }
-    let (open, named) = (file.metadata()?, fs::metadata(path)?);
-    Ok((open.dev(), open.ino()) == (named.dev(), named.ino()))
+
+    fn at(path: &Path) -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
+        if let Some(id) = Self::query(rustix::fs::CWD, path) {
+            return Ok(id);
+        }
+        fs::metadata(path).map(|found| Self(found.dev(), found.ino()))
+    }
+
+    /// Leaves out the timestamps: querying them would make Linux update them on the next write.
+    #[cfg(target_os = "linux")]
+    fn query(base: impl std::os::fd::AsFd, path: &Path) -> Option<Self> {
+        use rustix::fs::{AtFlags, StatxFlags, makedev, statx};
+        let found = statx(base, path, AtFlags::EMPTY_PATH, StatxFlags::INO).ok()?;
+        Some(Self(makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino))
+    }
 }
 
 /// People remove a lock's file that they take for stale, so its directory is locked too, where that can be done.
@@ -126,7 +144,8 @@ impl Disk for RealDisk {
             Mode::CreateNew => options.write(true).create_new(true),
         };
         let file = options.open(path)?;
-        Ok(Arc::new(RealFile { has_one_number: is_same(&file, path).unwrap_or(false), file }))
+        let id = FileId::of(&file).ok().filter(|id| FileId::at(path).is_ok_and(|named| named == *id));
+        Ok(Arc::new(RealFile { file, id }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
