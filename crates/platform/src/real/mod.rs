@@ -1,5 +1,6 @@
 //! Implementations backed by the operating system. Create them at startup and pass them down.
 
+mod alarm;
 mod allocator;
 mod clock;
 mod descriptors;
@@ -8,6 +9,7 @@ mod entropy;
 mod ports;
 mod thread;
 
+pub use alarm::{Alarm, alarm};
 pub use allocator::Allocator;
 pub use clock::RealClock;
 pub use descriptors::{descriptors_max, raise_descriptors_max};
