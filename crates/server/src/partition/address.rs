@@ -18,7 +18,7 @@ const FLOOD: usize = 1 << 18;
 pub type Outcomes = Vec<Result<Outcome, Unavailable>>;
 
 /// Where one partition is reached.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     tray: RunnerHandle,
     slot: u64,

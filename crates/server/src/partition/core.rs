@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::id::{Epoch, Lineage, LogId};
 use engine::rows::WorkingSet;
@@ -18,6 +19,7 @@ use storage::tables::Tables;
 use super::clock::LogTime;
 use super::joining::Joined;
 use super::leader::Leader;
+use super::log_writer::Demand;
 use super::machine::Machine;
 use super::maintenance::Retained;
 use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Unavailable};
@@ -82,6 +84,8 @@ pub struct Partition {
     pub(super) joined: Joined,
     /// When records that wait for company in the log are written without.
     ride_until: Option<Timestamp>,
+    /// The commands since [`Self::take_demand`]. The core itself does not act on it.
+    demand: Demand,
     /// Since when the oldest change waits for the tables.
     pub(super) dirty_since: Option<Timestamp>,
     /// The `at` of the last entry: time in the log never goes backwards.
@@ -232,6 +236,7 @@ impl Partition {
             asked: None,
             joined: Joined::default(),
             ride_until: None,
+            demand: Demand::default(),
             dirty_since: None,
             last_at: Timestamp::ZERO,
             time: LogTime::default(),
@@ -274,6 +279,26 @@ impl Partition {
             self.halt(halt, outputs);
         }
         outputs.wake_at = outputs.wake_at.map(|at| self.time.reaches(at, node_time));
+    }
+
+    /// After [`Self::settle`], takes over the deadline of briefly deferred records, so that the core needs no
+    /// wake-up for it. The caller must commit all records so far after about the returned time.
+    pub(super) fn take_deadline(&mut self, outputs: &mut Outputs) -> Option<Duration> {
+        let now = self.time.at(self.node_time);
+        let left = self.ride_until?.since(now);
+        if left > self.tuning.ride_along || self.halted.is_some() {
+            return None;
+        }
+        self.ride_until = None;
+        outputs.wake_at = self.next_wake(now).map(|at| self.time.reaches(at, self.node_time));
+        Some(left)
+    }
+
+    /// Describes the commands since the last call, for the WAL's commit policy. A replicated group reports
+    /// none: its followers sync each message at once, so holding the leader's records would gain little.
+    pub(super) fn take_demand(&mut self) -> Demand {
+        let demand = std::mem::take(&mut self.demand);
+        if self.group.is_lone_voter() { demand } else { Demand::default() }
     }
 
     fn look_at_time(&mut self, now: Timestamp) -> Timestamp {
@@ -322,6 +347,7 @@ impl Partition {
         }
         match event {
             Event::Asked { request, ticket } => {
+                request.add_to(&mut self.demand, now);
                 let rides = request.may_ride(self.tuning.activities) && self.asked != Some(Haste::Now);
                 self.asked = Some(if rides { Haste::Rides } else { Haste::Now });
                 return self.on_asked(*request, ticket, now, outputs);

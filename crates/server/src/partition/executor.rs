@@ -5,6 +5,7 @@
 //! resent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::catalog::Lease;
 use engine::catalog::backup::Origin;
@@ -28,7 +29,7 @@ use crate::dispatch::{Dispatch, Grant, Offer, OtherAppWorkers, Work, WorkerCover
 use crate::observe::codes;
 use crate::observe::metrics::{HubMetrics, Metrics};
 use crate::partition::jobs::{OutgoingSnapshot, SnapshotJob, StoreJob};
-use crate::partition::log_writer::{self, SharedLog};
+use crate::partition::log_writer::{self, Demand, SharedLog};
 use crate::partition::maintenance::Signals;
 
 /// The route to a partition's leader, as far as a replica needs it.
@@ -134,43 +135,28 @@ pub struct EffectExecutor {
 }
 
 impl EffectExecutor {
-    /// Buffers WAL records. Returns whether they must be written now.
-    pub(super) fn gather(&mut self, outputs: impl Iterator<Item = LogOutput>, flush: bool) -> bool {
-        let mut urgent = flush;
+    /// Buffers WAL records. Returns whether any of them is urgent.
+    pub(super) fn gather(&mut self, outputs: impl Iterator<Item = LogOutput>) -> bool {
+        let mut urgent = false;
         for output in outputs {
             urgent |= output.urgent;
             self.riding_vouch |= output.proof == replication::SyncLevel::Vouched;
             self.riding_number = output.number;
             self.riding.extend(output.records);
         }
-        urgent && self.riding_number > self.written
+        urgent
     }
 
-    /// Sends the buffered records to the WAL thread.
-    pub(super) fn hand_over(&mut self) {
+    /// Queues the buffered records, if any; see [`SharedLog::submit`].
+    pub(super) fn submit(&mut self, demand: Demand, patience: Duration) {
+        if self.riding_number <= self.written {
+            return;
+        }
         self.written = self.riding_number;
         let records = std::mem::take(&mut self.riding);
         let (owner, number) = (self.address.clone(), self.riding_number);
         let vouch = std::mem::take(&mut self.riding_vouch);
-        self.log.send(log_writer::Job::Append { owner, number, records, vouch });
-    }
-
-    /// Whether an inline write preserves the group's record order, given that outputs up to
-    /// `durable` are persisted.
-    pub(super) fn may_write(&self, durable: u64) -> bool {
-        !self.riding_vouch && self.written <= durable
-    }
-
-    /// Persists the buffered records inline and returns the last durable output, or passes them to
-    /// the WAL thread and returns `None`.
-    pub(super) fn write(&mut self) -> Option<u64> {
-        if !self.log.write_now(&self.riding) {
-            self.hand_over();
-            return None;
-        }
-        self.riding.clear();
-        self.written = self.riding_number;
-        Some(self.written)
+        self.log.submit(log_writer::Job::Append { owner, number, records, vouch }, demand, patience);
     }
 
     /// Reports which of this partition's work the workers at another site can run.

@@ -16,7 +16,7 @@ use engine::partition::effect::{Durability, Growth, Reply};
 use engine::time::Timestamp;
 use engine::{catalog, partition};
 
-use super::{core::Halt, replica::MembersWanted};
+use super::{core::Halt, log_writer::Demand, replica::MembersWanted};
 use crate::dispatch::Owner;
 use crate::dispatch::{Ended, Work};
 
@@ -80,6 +80,19 @@ impl Request {
             Self::Partition(_) | Self::Catalog(_) => None,
         };
         work.into_iter().collect()
+    }
+
+    /// Counts this request for the WAL's commit policy.
+    pub(super) fn add_to(&self, demand: &mut Demand, now: Timestamp) {
+        use partition::command::Command;
+        match self {
+            Self::Partition(Command::CompleteOrchestrationTurn(turn)) => {
+                demand.add_turn(now.since(turn.started_at.into()));
+            }
+            Self::Partition(Command::CompleteActivity(_)) => demand.add_activity(),
+            Self::Partition(_) | Self::Catalog(_) if self.may_ride(Durability::Committed) => {}
+            Self::Partition(_) | Self::Catalog(_) => demand.press(),
+        }
     }
 
     /// The lease that this raises a partition to.

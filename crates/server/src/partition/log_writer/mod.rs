@@ -2,8 +2,11 @@
 //! waiters.
 //!
 //! It waits out a full disk; a failed write or sync stops the WAL permanently. An otherwise idle
-//! runner writes inline if the WAL is free, which saves a thread wake-up. If that fails, it passes
-//! the same records to the WAL thread, which hits the same error and reports it.
+//! runner commits the queue inline if the WAL is free, which saves thread wake-ups. If that fails, it
+//! leaves the same records to the WAL thread, which hits the same error and reports it.
+
+mod policy;
+mod queue;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::SyncSender;
@@ -15,12 +18,14 @@ use platform::entropy::Entropy;
 use storage::{GroupKey, GroupLog, Record, Usage, Wal};
 use tokio::sync::oneshot;
 
+pub(super) use self::policy::Demand;
+use self::queue::JobQueue;
 use crate::observe::codes;
 use crate::observe::metrics::LogMetrics;
 use crate::observe::pulse::{Limp, Pulse};
 use crate::partition::address::Address;
-use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
+use crate::partition::runner::handle::BatchGuard;
 
 type ReadReply = oneshot::Sender<Result<Option<GroupLog>, storage::Error>>;
 
@@ -41,13 +46,31 @@ pub enum Job {
     },
     /// See [`SharedLog::read`].
     Read(GroupKey, ReadReply),
-    /// A runner wrote inline: start watching for idleness.
-    Watch,
     /// Close the log cleanly and end.
     Close {
         /// Told once the log is closed.
         done: SyncSender<Result<(), storage::Error>>,
     },
+}
+
+impl Job {
+    fn records(&self) -> &[Record] {
+        match self {
+            Self::Append { records, .. } => records,
+            Self::Read(..) | Self::Close { .. } => &[],
+        }
+    }
+}
+
+/// Whether a runner may block on a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Inline {
+    /// It served one partition and has nothing else to do.
+    Allowed,
+    /// It served several, so more work is likely unless the workers are the bottleneck.
+    IfTrickle,
+    /// It has more work.
+    Never,
 }
 
 /// WAL options, with unpredictable segment ordinals.
@@ -75,7 +98,7 @@ const APPEND_BYTES: usize = 8 << 20;
 /// A cloneable handle for writing to the WAL.
 #[derive(Debug, Clone, Default)]
 pub struct SharedLog {
-    jobs: Mailbox<Job>,
+    jobs: Arc<JobQueue>,
     /// `None`: not open yet, or closed.
     open: Arc<Mutex<Option<OpenLog>>>,
     /// The WAL thread's liveness signal.
@@ -112,12 +135,30 @@ impl SharedLog {
     pub fn open(&self, log: Wal, metrics: LogMetrics, clock: Arc<dyn Clock>) {
         let (counted, sync_took, watch) = (Usage::default(), Duration::ZERO, Watch::Asleep);
         let limp = Arc::clone(&self.limp);
+        self.jobs.start_clock(Arc::clone(&clock));
         *self.lock() = Some(OpenLog { log, metrics, clock, counted, sync_took, limp, watch });
     }
 
     /// Queues a job for the WAL thread.
     pub fn send(&self, job: Job) {
-        self.jobs.send(job);
+        self.jobs.push(job, Demand::default(), Duration::ZERO);
+        self.jobs.schedule();
+    }
+
+    /// Queues an append for the next commit, which is due after `patience` unless the policy holds it.
+    /// The caller must then call [`Self::flush`].
+    pub(super) fn submit(&self, job: Job, demand: Demand, patience: Duration) {
+        self.jobs.push(job, demand, patience);
+    }
+
+    /// Starts a commit if one is due, or else schedules it. Returns `true` if this thread has
+    /// committed and posted the notifications.
+    pub(super) fn flush(&self, inline: Inline) -> bool {
+        let has_committed = inline != Inline::Never && self.commit_inline(inline);
+        if !has_committed {
+            self.jobs.schedule();
+        }
+        has_committed
     }
 
     /// Reads a group's durable log, including all appends queued so far. `None` if it has none.
@@ -145,29 +186,43 @@ impl SharedLog {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Persists records inline if the WAL is free and the disk fast. On `false`, the caller must
-    /// send them to the WAL thread. All earlier records of their group must be durable.
-    pub fn write_now(&self, records: &[Record]) -> bool {
+    /// Commits the queue on this thread if it is due, the WAL is free and the disk is fast.
+    fn commit_inline(&self, inline: Inline) -> bool {
         let mut open = match self.open.try_lock() {
             Ok(open) => open,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return false,
         };
-        let Some(open) = open.as_mut().filter(|open| open.sync_took <= QUICK && self.jobs.is_empty()) else {
-            return false;
+        let Some(open) = open.as_mut().filter(|open| open.sync_took <= QUICK) else { return false };
+        let jobs = self.jobs.take_inline(inline);
+        let written = match jobs.as_slice() {
+            [] => return false,
+            [only] => open.write(only.records()),
+            several => open.write(&several.iter().flat_map(Job::records).cloned().collect::<Vec<_>>()),
         };
-        if open.log.append(records).and_then(|()| open.sync(entries(records))).is_err() {
+        if written.is_err() {
+            self.jobs.put_back(jobs);
             return false;
         }
         open.count();
         if std::mem::replace(&mut open.watch, Watch::Used) == Watch::Asleep {
-            self.jobs.send(Job::Watch);
+            self.jobs.wake();
+        }
+        for job in jobs {
+            if let Job::Append { owner, number, .. } = job {
+                owner.send(Event::Persisted { number });
+            }
         }
         true
     }
 }
 
 impl OpenLog {
+    fn write(&mut self, records: &[Record]) -> Result<(), storage::Error> {
+        self.log.append(records)?;
+        self.sync(entries(records))
+    }
+
     /// Syncs the appended records, which contain `entries` entries.
     fn sync(&mut self, entries: u64) -> Result<(), storage::Error> {
         let begun = self.clock.monotonic();
@@ -216,15 +271,12 @@ pub fn run(shared: &SharedLog, calm: fn()) {
     let mut writer = Writer { shared, waiting: Vec::new(), refused: Vec::new(), close: None };
     let mut idle = true;
     while writer.close.is_none() {
-        let mut jobs = std::mem::take(&mut writer.waiting);
-        if jobs.is_empty() {
-            shared.jobs.receive(&mut jobs, || (!idle).then_some(IDLE));
-        }
-        idle = jobs.is_empty() && shared.pulse.step(|| writer.rest());
+        let is_called = shared.jobs.wait((!idle).then_some(IDLE));
+        idle = !is_called && shared.pulse.step(|| writer.rest());
         if idle {
             calm();
-        } else if !jobs.is_empty() {
-            shared.pulse.step(|| writer.work(jobs));
+        } else if is_called {
+            shared.pulse.step(|| writer.work());
         }
     }
     let closed = shared.lock().take().map_or(Ok(()), |open| open.log.close());
@@ -286,17 +338,17 @@ impl Writer<'_> {
                     batch.records.extend(records);
                 }
                 Job::Read(group, reply) => batch.reads.push((group, reply)),
-                Job::Watch => {}
                 Job::Close { done } => self.close = Some(done),
             }
         }
     }
 
-    fn work(&mut self, jobs: Vec<Job>) {
+    fn work(&mut self) {
+        // Runners find the log busy until all of this is done, and leave their records in the queue.
+        let shared = self.shared;
+        let mut open = shared.lock();
         let mut batch = Batch::default();
-        self.gather(jobs, &mut batch);
-        // Runners find the log busy until all of this is done, and send their records here.
-        let mut open = self.shared.lock();
+        self.gather(shared.jobs.take_due(), &mut batch);
         let Some(open) = open.as_mut() else { return };
         if open.watch == Watch::Asleep {
             open.watch = Watch::Awake;
@@ -304,6 +356,8 @@ impl Writer<'_> {
         let mut faults = BTreeMap::new();
         match self.commit(open, &mut batch, &mut faults) {
             Ok(()) => {
+                // Each runner wakes once, with all of its notifications.
+                let _batch = BatchGuard::begin();
                 for ((owner, number), group) in batch.owners.iter().zip(&batch.groups) {
                     owner.send(match group.and_then(|group| faults.get(&group)) {
                         None => Event::Persisted { number: *number },
@@ -322,6 +376,7 @@ impl Writer<'_> {
             self.shared.pulse.beat();
             drop(reply.send(open.log.read_back(group)));
         }
+        shared.jobs.put_back(std::mem::take(&mut self.waiting));
         open.count();
     }
 
@@ -392,16 +447,14 @@ impl Writer<'_> {
 
     fn wait_for_room(&mut self) {
         self.shared.pulse.beat();
-        let mut jobs = Vec::new();
-        self.shared.jobs.receive(&mut jobs, || Some(RETRY));
-        for job in jobs {
+        self.shared.jobs.wait(Some(RETRY));
+        for job in self.shared.jobs.take_due() {
             match job {
                 Job::Append { ref owner, .. } => {
                     self.refuse(&owner.clone());
                     self.waiting.push(job);
                 }
                 Job::Read(..) => self.waiting.push(job),
-                Job::Watch => {}
                 Job::Close { done } => self.close = Some(done),
             }
         }
@@ -502,39 +555,105 @@ mod tests {
         vec![Record::Entries { group: GROUP, first, entries: vec![Bytes::from_static(b"entry")] }]
     }
 
-    #[test]
-    fn who_writes_by_himself_finds_it_durable_and_leaves_a_note_to_the_log_thread() {
-        let disk = SimDisk::new(1);
-        let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), Default::default());
-        let (mut log, _) = open().expect("a new log");
-        log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
-        let (shared, metrics) = shared(log);
-        assert!(shared.write_now(&entry(1)) && metrics.commits.get() == 1);
-        assert!(!shared.write_now(&entry(2)), "the log thread has been told to watch, and has not looked");
-        let mut jobs = Vec::new();
-        shared.jobs.receive(&mut jobs, || None);
-        assert!(matches!(jobs[..], [Job::Watch]), "{jobs:?}");
-        assert!(shared.write_now(&entry(2)) && shared.jobs.is_empty(), "it is told once");
-        let rested = || shared.lock().as_mut().expect("it is open").rest().expect("it notes");
-        assert_eq!([rested(), rested()], [false, true], "somebody has written since it looked");
-        assert!(shared.write_now(&entry(3)) && !shared.jobs.is_empty(), "it does not look any more");
-        drop(shared);
-        disk.halt();
-        disk.restart(platform::fault::Restart::PowerCut);
-        assert_eq!(open().expect("the log opens").1.groups[&GROUP].entries.len(), 3);
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    /// A WAL with one open group, and a clock that stands still so that every sync is fast.
+    fn opened(disk: &SimDisk) -> (SharedLog, LogMetrics) {
+        let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/log"), Default::default()).unwrap();
+        log.append(&[Record::Opened { group: GROUP }]).unwrap();
+        let (shared, metrics) = (SharedLog::default(), LogMetrics::default());
+        shared.open(log, metrics.clone(), Arc::new(platform::fault::SimClock::new(HOUR)));
+        (shared, metrics)
+    }
+
+    fn append(owner: &RunnerHandle, number: u64, records: Vec<Record>) -> Job {
+        Job::Append { owner: Address::new(owner.clone(), 1), number, records, vouch: false }
+    }
+
+    fn persisted(owner: &RunnerHandle) -> Vec<u64> {
+        let mut mail = Vec::new();
+        owner.mail().take(&mut mail);
+        let number = |delivery| match delivery {
+            Delivery::Event { event: Event::Persisted { number }, .. } => number,
+            other => panic!("{other:?}"),
+        };
+        mail.into_iter().map(number).collect()
     }
 
     #[test]
-    fn what_cannot_be_written_on_the_spot_is_left_to_the_log_thread() {
-        let (log, _) =
-            Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).expect("a new log");
-        let (shared, metrics) = shared(log);
-        assert!(!shared.write_now(&entry(1)), "the group was never opened");
+    fn an_inline_commit_persists_the_deferred_records_of_all_replicas() {
+        let disk = SimDisk::new(1);
+        let (shared, _) = opened(&disk);
+        let (patient, urgent) = (RunnerHandle::default(), RunnerHandle::default());
+        for number in [1, 2] {
+            shared.submit(append(&patient, number, entry(number)), Demand::default(), HOUR);
+            assert!(!shared.flush(Inline::Allowed) && patient.mail().is_empty());
+        }
+        shared.send(append(&urgent, 7, vec![Record::Opened { group: GroupKey { partition: 7, ..GROUP } }]));
+        assert!(!shared.flush(Inline::Never) && !shared.flush(Inline::IfTrickle));
+        assert!(shared.flush(Inline::Allowed));
+        assert_eq!((persisted(&patient), persisted(&urgent)), (vec![2], vec![7]));
+        drop(shared);
+        disk.halt();
+        disk.restart(platform::fault::Restart::PowerCut);
+        let (_, found) = Wal::open(Arc::new(disk), Path::new("/log"), Default::default()).unwrap();
+        assert_eq!((found.groups.len(), found.groups[&GROUP].entries.len()), (2, 2));
+    }
+
+    #[test]
+    fn inline_commits_wake_the_thread_once_to_watch_for_idleness() {
+        let ((shared, _), owner) = (opened(&SimDisk::new(1)), RunnerHandle::default());
+        let wakes = |number| {
+            shared.send(append(&owner, number, entry(number)));
+            assert!(shared.flush(Inline::Allowed));
+            shared.jobs.wait(Some(Duration::ZERO))
+        };
+        assert_eq!([wakes(1), wakes(2)], [true, false]);
+        let rested = || shared.lock().as_mut().unwrap().rest().unwrap();
+        assert_eq!([rested(), rested()], [false, true]);
+        assert!(wakes(3));
+    }
+
+    #[test]
+    fn rejected_records_votes_and_a_busy_wal_are_left_to_the_thread() {
+        let ((shared, metrics), owner) = (opened(&SimDisk::new(1)), RunnerHandle::default());
+        let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
+        shared.send(append(&owner, 1, entry(1)));
         let busy = shared.lock();
-        assert!(!shared.write_now(&[Record::Opened { group: GROUP }]), "somebody else writes");
+        assert!(!shared.flush(Inline::Allowed));
         drop(busy);
-        assert!(shared.write_now(&[Record::Opened { group: GROUP }]));
-        assert_eq!(metrics.commits.get(), 0, "no entry was written");
+        let group = GroupKey { partition: 7, ..GROUP };
+        let unknown = vec![Record::Entries { group, first: 1, entries: vec![Bytes::new()] }];
+        shared.send(append(&RunnerHandle::default(), 1, unknown));
+        assert!(!shared.flush(Inline::Allowed) && metrics.commits.get() == 0);
+        writer.work();
+        let voter = Address::new(owner.clone(), 1);
+        shared.send(append(&owner, 2, entry(2)));
+        shared.send(Job::Append { owner: voter, number: 3, records: entry(3), vouch: true });
+        assert!(!shared.flush(Inline::Allowed));
+        writer.work();
+        assert_eq!(persisted(&owner), [1, 3]);
+    }
+
+    #[test]
+    fn the_thread_commits_deferred_records_at_their_deadline_and_on_close() {
+        let (mut log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).unwrap();
+        log.append(&[Record::Opened { group: GROUP }]).unwrap();
+        let ((shared, _), owner) = (shared(log), RunnerHandle::default());
+        let writer = std::thread::spawn({
+            let shared = shared.clone();
+            move || run(&shared, || {})
+        });
+        for number in 1..=5 {
+            shared.submit(append(&owner, number, entry(number)), Demand::default(), Duration::from_millis(1));
+            shared.flush(Inline::Never);
+            owner.mail().wait_calmly(|| Some(Duration::from_secs(60)), || {});
+            assert_eq!(persisted(&owner), [number]);
+        }
+        shared.submit(append(&owner, 6, entry(6)), Demand::default(), HOUR);
+        shared.send(Job::Close { done: std::sync::mpsc::sync_channel(1).0 });
+        writer.join().unwrap();
+        assert_eq!(persisted(&owner), [6]);
     }
 
     /// Waits for the disk-full notification.
@@ -589,17 +708,16 @@ mod tests {
         let long = |first| Record::Entries { group: GROUP, first, entries: vec![vec![1; 1000].into()] };
         let upto = (1..200).take_while(|first| log.append(&[long(*first)]).is_ok()).last().expect("some fit");
         let ((shared, metrics), owner) = (shared(log), RunnerHandle::default());
-        let job = |number, record| Job::Append {
-            owner: Address::new(owner.clone(), 1),
-            number,
-            vouch: false,
-            records: vec![record],
-        };
-        shared.send(job(2, Record::Compacted { group: GROUP, upto }));
+        let writer = std::thread::spawn({
+            let shared = shared.clone();
+            move || run(&shared, || {})
+        });
+        shared.send(append(&owner, 1, vec![long(upto + 1)]));
+        hear_full(&owner);
+        shared.send(append(&owner, 2, vec![Record::Compacted { group: GROUP, upto }]));
         // Avoid waiting forever if no space is freed.
         shared.send(Job::Close { done: std::sync::mpsc::sync_channel(1).0 });
-        let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
-        writer.work(vec![job(1, long(upto + 1))]);
+        writer.join().unwrap();
         assert_eq!((metrics.commits.get(), metrics.disk_full.get()), (1, 0));
         let mut heard = Vec::new();
         owner.mail().receive(&mut heard, || None);
@@ -617,16 +735,12 @@ mod tests {
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
         let (wrong, right) = (RunnerHandle::default(), RunnerHandle::default());
-        let job = |owner: &RunnerHandle, records| Job::Append {
-            owner: Address::new(owner.clone(), 1),
-            number: 1,
-            vouch: false,
-            records,
-        };
         let stranger = GroupKey { partition: 7, ..GROUP };
         let unknown = vec![Record::Entries { group: stranger, first: 1, entries: vec![Bytes::new()] }];
         let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
-        writer.work(vec![job(&wrong, unknown), job(&right, entry(1))]);
+        shared.send(append(&wrong, 1, unknown));
+        shared.send(append(&right, 1, entry(1)));
+        writer.work();
         let heard = |owner: &RunnerHandle| {
             let mut heard = Vec::new();
             owner.mail().receive(&mut heard, || None);

@@ -16,13 +16,21 @@ use crate::partition::address::Delivery;
 use crate::partition::mailbox::Mailbox;
 
 /// Larger batches go to the runner thread.
-const LITTLE: usize = 4;
+const LITTLE: usize = 8;
 /// Maximum inline rounds before a task returns to its own work.
 const STEPS_MAX: u32 = 16;
 
 /// A cloneable handle that queues messages for a runner or runs it inline.
 #[derive(Debug, Clone, Default)]
 pub struct RunnerHandle(Arc<Inner>);
+
+impl PartialEq for RunnerHandle {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for RunnerHandle {}
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -64,9 +72,13 @@ impl RunnerHandle {
     /// ends.
     pub fn post(&self, delivery: Delivery) {
         self.0.mail.put(delivery);
+        self.wake_or_defer();
+    }
+
+    fn wake_or_defer(&self) {
         let is_noted = BROUGHT.with_borrow_mut(|brought| {
             let Some(brought) = brought else { return false };
-            if !brought.iter().any(|tray| Arc::ptr_eq(&tray.0, &self.0)) {
+            if !brought.contains(self) {
                 brought.push(self.clone());
             }
             true
@@ -114,7 +126,9 @@ impl RunnerHandle {
             self.0.mail.nudge();
         }
         drop(runner);
-        self.0.mail.wake();
+        if !self.0.mail.is_empty() {
+            self.wake_or_defer();
+        }
         true
     }
 

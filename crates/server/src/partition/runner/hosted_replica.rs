@@ -1,10 +1,13 @@
 //! A replica hosted by a runner: its core, effect executor and waiting callers.
 
+use std::time::Duration;
+
 use engine::time::Timestamp;
 
 use super::waiters::Waiters;
 use crate::partition::core::Partition;
 use crate::partition::executor::{EffectExecutor, Trouble};
+use crate::partition::log_writer::{Demand, Inline};
 use crate::partition::messages::{Event, Outputs};
 use crate::partition::replica::Pace;
 
@@ -52,8 +55,8 @@ pub(super) struct HostedReplica {
     rows: Rows,
     /// Which conditions were last reported as active.
     troubles: [bool; Trouble::ALL.len()],
-    /// Urgent records have not been submitted to the WAL yet.
-    is_urgent: bool,
+    /// How long this round's records may wait for a commit; `None` if they need none.
+    patience: Option<Duration>,
 }
 
 impl HostedReplica {
@@ -66,7 +69,7 @@ impl HostedReplica {
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
             troubles: Default::default(),
-            is_urgent: false,
+            patience: None,
         }
     }
 
@@ -80,12 +83,12 @@ impl HostedReplica {
         self.partition.step(event, now, &mut self.outputs);
     }
 
-    /// Ends a batch. A partition that settles alone either submits its records first, overlapping
-    /// the write with its effects, or writes inline after the effects. Returns `true` if the
-    /// records are durable and it must settle again.
-    pub(super) fn settle(&mut self, now: Timestamp, company: Company) -> bool {
+    /// Ends a batch. A partition that settles alone on a busy runner submits its records first,
+    /// overlapping the write with its effects.
+    pub(super) fn settle(&mut self, now: Timestamp, company: Company) {
         let Self { partition, outside, outputs, waiters, .. } = self;
         partition.settle(now, outputs);
+        let deadline = partition.take_deadline(outputs);
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
         outside.seat.set_forked(partition.is_forked());
@@ -95,11 +98,11 @@ impl HostedReplica {
             self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
         }
         tell_troubles(outside, &mut self.troubles, partition);
-        let urgent = outside.gather(outputs.log.drain(..), std::mem::take(&mut outputs.flush));
-        let writes = urgent && company == Company::Idle && outside.may_write(partition.persisted());
-        self.is_urgent = urgent && matches!(company, Company::Few | Company::Many);
-        if urgent && !writes && !self.is_urgent {
-            outside.hand_over();
+        let is_urgent = outside.gather(outputs.log.drain(..)) | std::mem::take(&mut outputs.flush);
+        self.patience = if is_urgent { Some(Duration::ZERO) } else { deadline };
+        if let Some(patience) = self.patience.take_if(|_| company == Company::Alone) {
+            outside.submit(partition.take_demand(), patience);
+            outside.log.flush(Inline::Never);
         }
         if let Some(store) = outputs.store.take() {
             outside.store(partition, store);
@@ -125,26 +128,27 @@ impl HostedReplica {
         if let Some(why) = outputs.halted.take() {
             outside.halted(&why);
         }
-        let Some(number) = writes.then(|| outside.write()).flatten() else { return false };
-        partition.step(Event::Persisted { number }, now, outputs);
-        true
     }
 
     /// Flushes the outputs deferred to the end of the round.
     pub(super) fn follow_up(&mut self) {
-        if std::mem::take(&mut self.is_urgent) {
-            self.outside.hand_over();
+        if let Some(patience) = self.patience {
+            self.outside.submit(self.partition.take_demand(), patience);
         }
         if !self.outputs.messages.is_empty() {
             say(&self.outside, &mut self.outputs);
         }
     }
 
+    /// Starts or schedules the commit of this round's records. Returns `true` if it ran inline.
+    pub(super) fn flush(&mut self, inline: Inline) -> bool {
+        self.patience.take().is_some() && self.outside.log.flush(inline)
+    }
+
     /// Notifies pending callers that this replica no longer leads.
     pub(super) fn leave(mut self) {
-        if self.outside.gather(std::iter::empty(), true) {
-            self.outside.hand_over();
-        }
+        self.outside.submit(Demand::default(), Duration::ZERO);
+        self.outside.log.flush(Inline::Never);
         for (trouble, stands) in Trouble::ALL.into_iter().zip(self.troubles) {
             self.outside.replicas_with(trouble).dec_by(stands.into());
         }

@@ -20,6 +20,7 @@ use self::slices::Slices;
 use self::waiters::Waiter;
 use super::address::{Delivery, MailFlow, Waiting};
 use super::clock::{AgreedTime, StampClock};
+use super::log_writer::Inline;
 use super::mailbox::Mailbox;
 use super::messages::{Event, Query, Unavailable};
 use super::panics;
@@ -91,9 +92,14 @@ impl Runner {
 
     /// Deals with the mail, as far as there is time, and with what is due.
     pub(super) fn work(&mut self, mail: &Mailbox<Delivery>) {
-        if self.has_stopped {
-            return;
+        // An inline commit leaves its notifications in the mailbox.
+        if !self.has_stopped && self.round(mail) {
+            self.round(mail);
         }
+    }
+
+    /// Returns whether the round ended with an inline commit.
+    fn round(&mut self, mail: &Mailbox<Delivery>) -> bool {
         let _attribution = panics::Attribution;
         mail.take(&mut self.deliveries);
         let is_corrected = self.clock.correct();
@@ -110,7 +116,7 @@ impl Runner {
             |delivery| touched.extend(Self::deliver((&mut self.residents, &mut self.waits), delivery, now));
         self.left_over.round(deliveries, Delivery::flow, || self.clock.monotonic(), serve);
         if self.has_stopped {
-            return;
+            return false;
         }
         if self.wake_at.is_some_and(|at| at <= now) {
             touched.extend(self.woken(now));
@@ -120,27 +126,36 @@ impl Runner {
                 touched.extend(self.tick(pace, now));
             }
         }
-        let company = match touched.len() {
-            1 if mail.is_empty() && self.left_over.is_empty() => Company::Idle,
-            1 => Company::Alone,
-            ..MANY => Company::Few,
-            _ => Company::Many,
-        };
-        for slot in &touched {
-            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
-            if resident.settle(now, company) {
-                // A long cascade must not keep the others' timers and ticks waiting.
-                resident.settle(self.clock.now(), Company::Alone);
-            }
-        }
-        for slot in touched {
-            let Some(resident) = enter(&mut self.residents, slot) else { continue };
-            resident.follow_up();
-            self.waits.insert(slot, resident.waits);
-        }
+        let has_committed = self.settle(&touched, mail.is_empty() && self.left_over.is_empty(), now);
         self.wake_at = self.waits.values().filter_map(|waits| waits.wake_at).min();
         self.tick_at = self.next_tick(self.tick_at, (Pace::Usual, TICK), now);
         self.slow_tick_at = self.next_tick(self.slow_tick_at, (Pace::Slow, SLOW_TICK), now);
+        has_committed
+    }
+
+    /// Settles the round's partitions and submits their records. Returns whether it committed them inline.
+    fn settle(&mut self, touched: &BTreeSet<u64>, is_idle: bool, now: Timestamp) -> bool {
+        let (company, inline) = match touched.len() {
+            1 if is_idle => (Company::Idle, Inline::Allowed),
+            1 => (Company::Alone, Inline::Never),
+            ..MANY if is_idle => (Company::Few, Inline::IfTrickle),
+            ..MANY => (Company::Few, Inline::Never),
+            _ => (Company::Many, Inline::Never),
+        };
+        for slot in touched {
+            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
+            resident.settle(now, company);
+        }
+        for slot in touched {
+            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
+            resident.follow_up();
+            self.waits.insert(*slot, resident.waits);
+        }
+        let mut has_committed = false;
+        for slot in touched {
+            has_committed |= self.residents.get_mut(slot).is_some_and(|resident| resident.flush(inline));
+        }
+        has_committed
     }
 
     fn next_tick(
