@@ -86,7 +86,8 @@ mod linux {
     use mio::unix::SourceFd;
     use mio::{Events, Interest, Poll, Token, Waker};
     use rustix::time::{
-        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+        timerfd_settime,
     };
 
     /// Both sources are edge-triggered, so neither has to be read.

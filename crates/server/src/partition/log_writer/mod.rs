@@ -637,7 +637,8 @@ mod tests {
 
     #[test]
     fn the_thread_commits_deferred_records_at_their_deadline_and_on_close() {
-        let (mut log, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).unwrap();
+        let (mut log, _) =
+            Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).unwrap();
         log.append(&[Record::Opened { group: GROUP }]).unwrap();
         let ((shared, _), owner) = (shared(log), RunnerHandle::default());
         let writer = std::thread::spawn({

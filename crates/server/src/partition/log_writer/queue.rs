@@ -148,7 +148,9 @@ impl JobQueue {
 /// Moves `later` into `earlier` if both are appends of one replica, which is then notified once.
 fn merge(earlier: &mut Job, later: &mut Job) -> bool {
     let Job::Append { owner, number, records, vouch } = earlier else { return false };
-    let Job::Append { owner: other, number: newest, records: more, vouch: also } = later else { return false };
+    let Job::Append { owner: other, number: newest, records: more, vouch: also } = later else {
+        return false;
+    };
     if *owner != *other {
         return false;
     }
