@@ -37,7 +37,24 @@ use crate::partition::state::sweeps::SweepRow;
 use crate::partition::state::terminations::TerminationRow;
 use crate::partition::state::timers::{DueRow, TimerRow};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Key, Row, Value};
+use crate::rows::{Key, Row, Value, decode};
+
+/// Whether this is a partition's meta row, which holds the state digest and is not part of it.
+pub(crate) fn holds_digest(key: &Key) -> bool {
+    key.room() == keys::META
+}
+
+/// The state digest in an encoded meta row.
+pub(crate) fn digest_in(meta: &Bytes) -> u64 {
+    decode::<MetaRow>(meta).digest
+}
+
+/// An encoded meta row with another state digest.
+pub(crate) fn with_digest(meta: &Bytes, digest: u64) -> Bytes {
+    let mut meta: MetaRow = decode(meta);
+    meta.digest = digest;
+    meta.encode_to_vec().into()
+}
 
 /// [`check`] of a row that was asked for by its key. An instance is about to be read again, mostly several times, and
 /// stays as the check has read it.

@@ -123,6 +123,10 @@ pub const PAST_SEED_SETS_IGNORED: &str = "past-seed-sets-ignored";
 pub const CATALOG_FENCES_IGNORED: &str = "catalog-fences-ignored";
 /// A node reports a new seed set while it holds a lease from the previous one.
 pub const SEED_SET_REPORTED_EARLY: &str = "seed-set-reported-early";
+/// A scan skips a range that was empty although a row was written there since.
+pub const GAP_HIDES_A_NEW_ROW: &str = "gap-hides-a-new-row";
+/// A row that a checkpoint has taken is removed without a tombstone.
+pub const CHECKPOINTED_ROW_NOT_REMOVED: &str = "checkpointed-row-not-removed";
 
 /// Every seeded bug of this crate.
 pub const ALL: &[&str] = &[
@@ -184,6 +188,8 @@ pub const ALL: &[&str] = &[
     PAST_SEED_SETS_IGNORED,
     CATALOG_FENCES_IGNORED,
     SEED_SET_REPORTED_EARLY,
+    GAP_HIDES_A_NEW_ROW,
+    CHECKPOINTED_ROW_NOT_REMOVED,
 ];
 
 #[cfg(feature = "mutants")]

@@ -13,7 +13,7 @@ use crate::event::{visit_action, visit_event};
 use crate::partition::command::{Command, OperationActionKind};
 
 /// What begins a reference: a character that no text has a use for.
-const MARK: &str = "\u{10FFFF}";
+pub(crate) const MARK: &str = "\u{10FFFF}";
 const HASH_DIGITS: usize = 64;
 const LENGTH_DIGITS: usize = 8;
 /// Bytes of a reference.

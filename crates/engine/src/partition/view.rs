@@ -220,7 +220,7 @@ pub struct Meta {
     pub applied: LogId,
     /// Its time.
     pub at: Timestamp,
-    /// The wrapping sum of `row_digest` over all rows but this one.
+    /// The wrapping sum of `row_digest` over all rows but this one. Stale in [`WorkingSet::over_overlay`].
     pub digest: u64,
     /// Messages ever parked because their lineage was unknown.
     pub orphans: u64,

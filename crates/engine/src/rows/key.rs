@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 
+use crate::rows::row_digest;
 use crate::time::Timestamp;
 
 /// Nearly all keys, those of timers too, are no longer than this and are kept in place: every command makes and compares
@@ -95,10 +96,32 @@ impl Key {
         KeyBuilder::of(self.as_bytes()).byte(0).key()
     }
 
+    /// An unkeyed hash for `KeyMap`, which tolerates collisions. It is never stored.
+    #[inline]
+    pub(super) fn quick_hash(&self) -> u64 {
+        match &self.0 {
+            Form::Short(short) => {
+                let [a, b, c, d, e, f] = WORDS;
+                let word = |at| short.word(at).swap_bytes();
+                let front = fold(word(a), word(b));
+                fold(front ^ word(e), fold(word(c), word(d)) ^ word(f))
+            }
+            Form::Long(_) => row_digest(self, &[]),
+        }
+    }
+
     /// The table's tag; 0 for the empty key, which no row has.
     pub(crate) fn room(&self) -> u8 {
         self.as_bytes().first().copied().unwrap_or(0)
     }
+}
+
+/// Mixes two words through their full product.
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "takes both halves")]
+fn fold(left: u64, right: u64) -> u64 {
+    let product = u128::from(left ^ 0x9e37_79b9_7f4a_7c15) * u128::from(right ^ 0xd1b5_4a32_d192_ed03);
+    product as u64 ^ (product >> 64) as u64
 }
 
 impl PartialOrd for Key {

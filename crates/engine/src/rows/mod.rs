@@ -3,13 +3,17 @@
 //! Code that reads an unloaded row returns [`Needs`], and is called again once `server::partition`
 //! has loaded it.
 
+mod cells;
 mod key;
+mod key_map;
+mod overlay;
 mod transaction;
 mod value;
 mod working_set;
 
 pub(crate) use key::KeyBuilder;
 pub use key::{Key, Needs, Range};
+pub use overlay::{Found, Overlay};
 pub(crate) use transaction::{Changes, Loaded, Transaction};
-pub(crate) use value::{Cached, Row, Value, decode};
-pub use working_set::{Corrupt, WorkingSet, WriteSet, row_digest};
+pub(crate) use value::{Cached, Row, Value, decode, plain_len};
+pub use working_set::{Change, Corrupt, WorkingSet, WriteSet, row_digest};

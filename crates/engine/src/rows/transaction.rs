@@ -3,11 +3,10 @@
 //! Reading an unloaded row aborts with `Needs` and leaves the working set unchanged. `needs` and
 //! `apply` therefore share their code and cannot disagree.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message;
 
+use crate::rows::key_map::KeyMap;
 use crate::rows::value::{Cached, Row, Value};
 use crate::rows::{Key, Needs, Range, WorkingSet};
 
@@ -18,12 +17,12 @@ pub(crate) type Loaded<T> = Result<T, Needs>;
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
     rows: &'a WorkingSet,
-    changes: BTreeMap<Key, Option<Value>>,
+    changes: KeyMap<Option<Value>>,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(rows: &'a WorkingSet) -> Self {
-        Self { rows, changes: BTreeMap::new() }
+        Self { rows, changes: KeyMap::default() }
     }
 
     /// The rows without its changes.
@@ -31,19 +30,24 @@ impl<'a> Transaction<'a> {
         self.rows
     }
 
+    #[inline]
     fn value(&self, key: &Key) -> Loaded<Option<&Value>> {
         if let Some(changed) = self.changes.get(key) {
             return Ok(changed.as_ref());
         }
-        self.rows.value(key).ok_or_else(|| Needs { keys: vec![key.clone()], ranges: Vec::new() })
+        self.rows.value(key).ok_or_else(|| missing(key))
     }
 
     pub(crate) fn bytes(&self, key: &Key) -> Loaded<Option<Bytes>> {
-        Ok(self.value(key)?.map(|value| value.bytes.clone()))
+        Ok(self.peek_bytes(key)?.cloned())
+    }
+
+    pub(crate) fn peek_bytes(&self, key: &Key) -> Loaded<Option<&Bytes>> {
+        Ok(self.value(key)?.map(Value::bytes))
     }
 
     pub(crate) fn get<R: Row>(&self, key: &Key) -> Loaded<Option<R>> {
-        Ok(self.value(key)?.map(Value::row))
+        Ok(self.value(key)?.map(Value::row::<R>))
     }
 
     /// [`Self::get`] of a row that is written with [`Self::put_kept`] or [`Self::insert_kept`].
@@ -58,7 +62,7 @@ impl<'a> Transaction<'a> {
 
     /// Asks for all of these at once, so that they are not missed one by one.
     pub(crate) fn want(&self, keys: impl IntoIterator<Item = Key>) -> Loaded<()> {
-        let unknown = |key: &Key| !self.changes.contains_key(key) && self.rows.cell(key).is_none();
+        let unknown = |key: &Key| self.rows.value(key).is_none() && self.changes.find(key).is_none();
         let keys: Vec<Key> = keys.into_iter().filter(unknown).collect();
         if keys.is_empty() { Ok(()) } else { Err(Needs { keys, ranges: Vec::new() }) }
     }
@@ -68,18 +72,17 @@ impl<'a> Transaction<'a> {
         let known = self.rows.known_from(&range.from).min(range.to.clone());
         let mut rows = Vec::new();
         // A removed row takes no place, so rows behind the limit may move up: look further.
-        let removed = self.changes.values().filter(|value| value.is_none()).count();
+        let removed = self.changes.iter().filter(|(_, _, value)| value.is_none()).count();
         for (key, value) in self.rows.between(&range.from, &known).take(range.limit.saturating_add(removed)) {
-            if !self.changes.contains_key(key) {
+            if self.changes.find(key).is_none() {
                 rows.push((key.clone(), value.clone()));
             }
         }
-        for (key, value) in self.changes.range(range.from.clone()..known.clone().max(range.from.clone())) {
-            if let Some(value) = value {
-                rows.push((key.clone(), value.bytes.clone()));
+        for (_, key, value) in self.changes.iter() {
+            if let Some(value) = value.as_ref().filter(|_| range.from <= *key && *key < known) {
+                rows.push((key.clone(), value.bytes().clone()));
             }
         }
-        // Two runs that are in order already.
         rows.sort_by(|(key, _), (other, _)| key.cmp(other));
         rows.truncate(range.limit);
         if rows.len() < range.limit && known < range.to {
@@ -104,21 +107,25 @@ impl<'a> Transaction<'a> {
 
     /// Puts bytes behind those of a row that exists; how many it has then. Only the first time in an entry copies it.
     pub(crate) fn append(&mut self, key: Key, more: &impl Message) -> Loaded<usize> {
-        let before = match self.changes.get_mut(&key) {
-            Some(changed) => changed.take().map(|value| value.bytes),
+        let before = match self.changes.find(&key) {
+            Some(slot) => self.changes.at_mut(slot).take().map(Value::into_bytes),
             None => self.bytes(&key)?,
         };
         let mut bytes = Vec::from(before.expect("only a row that exists is added to"));
         bytes.reserve_exact(more.encoded_len());
         more.encode_raw(&mut bytes);
         let length = bytes.len();
-        self.changes.insert(key, Some(Bytes::from(bytes).into()));
+        self.changes.set(key, Some(Bytes::from(bytes).into()));
         Ok(length)
     }
 
     fn put_value(&mut self, key: Key, value: Value) -> Loaded<()> {
-        self.value(&key)?;
-        self.changes.insert(key, Some(value));
+        if let Some(slot) = self.changes.find(&key) {
+            *self.changes.at_mut(slot) = Some(value);
+        } else {
+            self.rows.value(&key).ok_or_else(|| missing(&key))?;
+            self.changes.add(key, Some(value));
+        }
         Ok(())
     }
 
@@ -137,27 +144,31 @@ impl<'a> Transaction<'a> {
 
     fn insert_value(&mut self, key: Key, value: Value) {
         debug_assert!(!matches!(self.value(&key), Ok(Some(_))), "FreshRowsAreFresh: {key:?} exists");
-        self.changes.insert(key, Some(value));
+        self.changes.set(key, Some(value));
     }
 
     pub(crate) fn remove(&mut self, key: Key) -> Loaded<()> {
-        if self.value(&key)?.is_some() {
-            self.changes.insert(key, None);
+        if let Some(slot) = self.changes.find(&key) {
+            *self.changes.at_mut(slot) = None;
+        } else if self.rows.value(&key).ok_or_else(|| missing(&key))?.is_some() {
+            self.changes.add(key, None);
         }
         Ok(())
     }
 
-    /// Whether any row has new bytes of which `is_meant` is true.
+    /// Whether any row has new bytes of which `is_meant` is true. Skips plain values ([`Row::plain_len`]).
     pub(crate) fn has_new(&self, is_meant: impl Fn(&Key, &[u8]) -> bool) -> bool {
-        self.changes
-            .iter()
-            .any(|(key, value)| value.as_ref().is_some_and(|value| is_meant(key, &value.bytes)))
+        self.changes.iter().any(|(_, key, value)| {
+            value.as_ref().and_then(Value::eager_bytes).is_some_and(|bytes| is_meant(key, bytes))
+        })
     }
 
-    /// Shows each row whose bytes are not what they were: before, and now.
+    /// Shows each row whose bytes are not what they were: before, and now. A plain value may be shown as absent, so
+    /// this serves only to count payload references.
     pub(crate) fn changed(&self, mut visit: impl FnMut(&Key, Option<&Bytes>, Option<&Bytes>)) {
-        for (key, value) in &self.changes {
-            let (before, now) = (self.rows.cell(key).flatten(), value.as_ref().map(|value| &value.bytes));
+        for (_, key, value) in self.changes.iter() {
+            let before = self.rows.value(key).flatten().and_then(Value::eager_bytes);
+            let now = value.as_ref().and_then(Value::eager_bytes);
             if before != now {
                 visit(key, before, now);
             }
@@ -166,7 +177,7 @@ impl<'a> Transaction<'a> {
 
     /// As if nothing had been changed.
     pub(crate) fn undo(&mut self) {
-        self.changes.clear();
+        self.changes = KeyMap::default();
     }
 
     /// The changes to commit, free of the working set they were made from.
@@ -175,9 +186,14 @@ impl<'a> Transaction<'a> {
     }
 }
 
+#[cold]
+fn missing(key: &Key) -> Needs {
+    Needs { keys: vec![key.clone()], ranges: Vec::new() }
+}
+
 /// What a finished transaction leaves behind.
 #[derive(Debug)]
-pub(crate) struct Changes(BTreeMap<Key, Option<Value>>);
+pub(crate) struct Changes(KeyMap<Option<Value>>);
 
 impl Changes {
     /// Makes them the state. `own` is told by how much they move the state digest and gives the row

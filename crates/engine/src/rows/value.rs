@@ -1,14 +1,17 @@
-//! A row's bytes, with a cached decoded form for rows that most entries read.
+//! A row's value: its bytes, or for rows that most entries touch, a decoded form that is encoded on demand.
 //!
-//! Readers share the decoded row with the working set, copy-on-write. `format` decides which rows
-//! are cached on load; others are cached only when written.
+//! Readers, the working set and the overlay share a decoded row, copy-on-write. `format` decides which rows are
+//! kept decoded on load; others are only when written.
 
 use std::any::Any;
+use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
+
+use crate::payload;
 
 /// A kind of row: what is stored under the keys of one table.
 pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
@@ -17,15 +20,59 @@ pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
     fn read(bytes: &Bytes) -> Result<Self, DecodeError> {
         Self::decode(bytes.as_ref())
     }
+
+    /// The approximate encoded length, if the encoding certainly holds no payload reference. A kept row is then
+    /// encoded only when its bytes are needed. With `None` it is encoded and searched for references at each write.
+    fn plain_len(&self) -> Option<usize> {
+        None
+    }
 }
 
-/// A row that is kept as it was written, beside its bytes.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Cached<R>(Arc<R>);
+/// The total length of `texts`, unless a payload reference could start in one.
+#[inline]
+pub(crate) fn plain_len<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<usize> {
+    let is_plain = |text: &str| text.is_ascii() || !text.contains(payload::MARK);
+    texts.into_iter().try_fold(0, |sum, text| is_plain(text).then_some(sum + text.len()))
+}
+
+#[derive(Debug, Default)]
+struct Decoded<R> {
+    row: R,
+    /// Invariant: if set, it decodes to `row`.
+    bytes: OnceLock<Bytes>,
+}
+
+/// A copy is about to change, so it leaves the bytes behind.
+impl<R: Clone> Clone for Decoded<R> {
+    #[inline]
+    fn clone(&self) -> Self {
+        Self { row: self.row.clone(), bytes: OnceLock::new() }
+    }
+}
+
+trait Encodable: Any + Send + Sync {
+    fn encoded(&self) -> &Bytes;
+}
+
+impl<R: Row> Encodable for Decoded<R> {
+    fn encoded(&self) -> &Bytes {
+        self.bytes.get_or_init(|| Bytes::from(self.row.encode_to_vec()))
+    }
+}
+
+/// A shared decoded row. The first change copies it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cached<R>(Arc<Decoded<R>>);
 
 impl<R> From<R> for Cached<R> {
     fn from(row: R) -> Self {
-        Self(Arc::new(row))
+        Self(Arc::new(Decoded { row, bytes: OnceLock::new() }))
+    }
+}
+
+impl<R: PartialEq> PartialEq for Cached<R> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.row == other.0.row
     }
 }
 
@@ -33,64 +80,132 @@ impl<R> Deref for Cached<R> {
     type Target = R;
 
     fn deref(&self) -> &R {
-        &self.0
+        &self.0.row
     }
 }
 
 impl<R: Clone> DerefMut for Cached<R> {
     fn deref_mut(&mut self) -> &mut R {
-        Arc::make_mut(&mut self.0)
+        let own = Arc::make_mut(&mut self.0);
+        own.bytes.take();
+        &mut own.row
     }
 }
 
-/// An encoded row, optionally with its decoded form.
-#[derive(Debug, Clone)]
-pub(crate) struct Value {
-    pub(crate) bytes: Bytes,
-    /// Invariant: what `bytes` say.
-    row: Option<Arc<dyn Any + Send + Sync>>,
+/// The value of a row.
+#[derive(Clone)]
+pub(crate) struct Value(Form);
+
+#[derive(Clone)]
+enum Form {
+    Encoded(Bytes),
+    Kept {
+        row: Arc<dyn Encodable>,
+        /// Fixed at creation, so that sums of weights stay exact.
+        weight: u32,
+        /// See [`Row::plain_len`].
+        is_deferred: bool,
+    },
 }
 
-/// About what a row takes that is kept, beside its texts.
-const KEPT_ROW_BYTES: usize = 768;
+/// What the allocator and small collections add to a decoded row, roughly.
+const DECODED_OVERHEAD_BYTES: usize = 128;
 
 impl Value {
     pub(crate) fn of<R: Row>(row: &R) -> Self {
-        Self { bytes: Bytes::from(row.encode_to_vec()), row: None }
+        Bytes::from(row.encode_to_vec()).into()
     }
 
-    pub(crate) fn of_kept<R: Row>(Cached(row): &Cached<R>) -> Self {
-        Self { row: Some(Arc::clone(row) as Arc<dyn Any + Send + Sync>), ..Self::of(&**row) }
+    pub(crate) fn of_kept<R: Row>(Cached(kept): &Cached<R>) -> Self {
+        // Loaded bytes may be another version's encoding. A write always gives this version's.
+        let kept = if kept.bytes.get().is_some() { Arc::new(Decoded::clone(kept)) } else { Arc::clone(kept) };
+        let plain = kept.row.plain_len();
+        debug_assert!(
+            plain.is_none() || !payload::has_reference(&kept.row.encode_to_vec()),
+            "a plain row holds no payload reference"
+        );
+        Self::keeping(kept, plain)
     }
 
     /// Stored bytes, and what they were read as.
     pub(crate) fn read_as<R: Row>(bytes: Bytes, row: R) -> Self {
-        Self { bytes, row: Some(Arc::new(row)) }
+        Self::keeping(Arc::new(Decoded { row, bytes: OnceLock::from(bytes) }), None)
     }
 
-    pub(crate) fn row<R: Row>(&self) -> R {
-        decode(&self.bytes)
+    fn keeping<R: Row>(row: Arc<Decoded<R>>, plain: Option<usize>) -> Self {
+        let length = plain.unwrap_or_else(|| row.encoded().len());
+        let weight = u32::try_from(DECODED_OVERHEAD_BYTES + size_of::<R>() + 2 * length).unwrap_or(u32::MAX);
+        Self(Form::Kept { row, weight, is_deferred: plain.is_some() })
     }
 
-    pub(crate) fn kept<R: Row>(&self) -> Cached<R> {
-        let kept = self.row.clone().and_then(|row| row.downcast::<R>().ok());
-        debug_assert!(
-            kept.as_ref().is_none_or(|row| **row == decode::<R>(&self.bytes)),
-            "a kept row is what was stored"
-        );
-        kept.map_or_else(|| Cached::from(decode::<R>(&self.bytes)), Cached)
+    /// The encoding, which a deferred row computes once.
+    #[inline]
+    pub(super) fn bytes(&self) -> &Bytes {
+        match &self.0 {
+            Form::Encoded(bytes) => bytes,
+            Form::Kept { row, .. } => row.encoded(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn into_bytes(self) -> Bytes {
+        match self.0 {
+            Form::Encoded(bytes) => bytes,
+            Form::Kept { row, .. } => row.encoded().clone(),
+        }
+    }
+
+    /// The encoding, unless it was deferred.
+    #[inline]
+    pub(super) fn eager_bytes(&self) -> Option<&Bytes> {
+        if matches!(self.0, Form::Kept { is_deferred: true, .. }) { None } else { Some(self.bytes()) }
+    }
+
+    /// A copy in the smallest form that takes no encoding.
+    #[inline]
+    pub(super) fn compact(&self) -> Self {
+        self.eager_bytes().map_or_else(|| self.clone(), |bytes| bytes.clone().into())
+    }
+
+    pub(super) fn row<R: Row>(&self) -> R {
+        if let Form::Kept { row, .. } = &self.0 {
+            let row: &dyn Any = &**row;
+            if let Some(kept) = row.downcast_ref::<Decoded<R>>() {
+                return kept.row.clone();
+            }
+        }
+        decode(self.bytes())
+    }
+
+    pub(super) fn kept<R: Row>(&self) -> Cached<R> {
+        if let Form::Kept { row, .. } = &self.0 {
+            let row: Arc<dyn Any + Send + Sync> = Arc::<dyn Encodable>::clone(row);
+            if let Ok(kept) = row.downcast::<Decoded<R>>() {
+                return Cached(kept);
+            }
+        }
+        Cached::from(decode::<R>(self.bytes()))
     }
 
     /// What it takes in memory.
+    #[inline]
     pub(super) fn weight(&self) -> usize {
-        let texts = self.bytes.len();
-        if self.row.is_some() { KEPT_ROW_BYTES + 2 * texts } else { texts }
+        match &self.0 {
+            Form::Encoded(bytes) => bytes.len(),
+            Form::Kept { weight, .. } => *weight as usize,
+        }
     }
 }
 
 impl From<Bytes> for Value {
     fn from(bytes: Bytes) -> Self {
-        Self { bytes, row: None }
+        Self(Form::Encoded(bytes))
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.bytes(), f)
     }
 }
 

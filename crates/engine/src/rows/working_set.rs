@@ -1,16 +1,17 @@
 //! The in-memory rows of one state machine.
 //!
 //! A cell is present, known to be absent, or unknown; only the first two satisfy a read. Writes
-//! awaiting a checkpoint are in the overlay of `server::partition`.
+//! awaiting a checkpoint are in the [`Overlay`](super::Overlay).
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 
 use bytes::Bytes;
 
 use crate::format;
 use crate::id::fmix64;
+use crate::rows::cells::Cells;
+use crate::rows::key_map::{KeyMap, Slot};
 use crate::rows::{Key, Range, Value};
 
 /// What an entry changed: each row's new bytes, or `None` where it was removed.
@@ -52,66 +53,97 @@ fn mix(seed: u64, bytes: &[u8]) -> u64 {
     fmix64(hash)
 }
 
+/// One row before and after an entry; `None` where it is absent.
 #[derive(Debug)]
-struct Cell {
-    /// `None`: known to be absent.
-    value: Option<Value>,
-    /// Of `value`, where it was computed already.
-    digest: Option<u64>,
-    /// The use counter when it was loaded or written last: small goes first.
-    used: u64,
+pub struct Change {
+    pub(super) key: Key,
+    pub(super) old: Option<Value>,
+    pub(super) new: Option<Value>,
 }
 
-/// What memory a cell costs besides its bytes: tree node, two handles, counters.
-const CELL_OVERHEAD_BYTES: usize = 160;
-
-impl Cell {
-    /// What the row adds to the state digest; 0 where there is none.
-    fn digest(&self, key: &Key) -> u64 {
-        let Some(value) = &self.value else { return 0 };
-        self.digest.unwrap_or_else(|| row_digest(key, &value.bytes))
+impl Change {
+    /// A change between two encoded values.
+    pub fn new(key: Key, old: Option<Bytes>, new: Option<Bytes>) -> Self {
+        Self { key, old: old.map(Value::from), new: new.map(Value::from) }
     }
 
-    fn bytes(&self, key_bytes: usize) -> usize {
-        CELL_OVERHEAD_BYTES + key_bytes + self.value.as_ref().map_or(0, Value::weight)
+    /// By how much it moves the state digest.
+    fn digest(&self) -> u64 {
+        let of = |value: Option<&Value>| value.map_or(0, |value| row_digest(&self.key, value.bytes()));
+        of(self.new.as_ref()).wrapping_sub(of(self.old.as_ref()))
     }
 }
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Mode {
+    #[default]
+    Standalone,
+    OverOverlay,
+}
+
+/// Changes for which room is kept between entries.
+const SPARE_CHANGES_MAX: usize = 512;
+/// The most that an eviction frees beyond what it must.
+const EVICTION_SLACK_BYTES: usize = 256 << 10;
 
 /// The in-memory rows of one machine. A row that is not here is unknown, not necessarily absent.
 #[derive(Debug, Default)]
 pub struct WorkingSet {
-    cells: BTreeMap<Key, Cell>,
-    /// Runs `[from, to)` of which every row is in `cells`.
+    mode: Mode,
+    cells: Cells,
+    /// Every cell of a standalone set. Over an overlay, only the rows in `covered`.
+    order: BTreeMap<Key, Slot>,
+    /// Runs `[from, to)` of which every row is in `order`.
     /// Invariant: holds only until the next change or eviction.
     covered: Vec<(Key, Key)>,
-    written: WriteSet,
-    bytes: usize,
-    clock: u64,
+    written: Vec<Change>,
 }
 
 impl WorkingSet {
-    /// With nothing in memory.
+    /// An empty standalone set: each entry encodes its rows and updates the state digest in the meta row.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// An empty set for a partition whose changes all go to an [`Overlay`](super::Overlay).
+    ///
+    /// Encoding and the state digest are left to the overlay, so the digest in the meta row is stale. Loaded ranges
+    /// must include the overlay's rows.
+    pub fn over_overlay() -> Self {
+        Self { mode: Mode::OverOverlay, ..Self::default() }
+    }
+
+    /// Forgets all rows and frees their memory.
+    pub fn clear(&mut self) {
+        *self = Self { mode: self.mode, ..Self::default() };
     }
 
     /// Takes a row from the store; `None`: the store has no such row. A row that is already in
     /// memory is newer and stays.
     pub fn load(&mut self, key: Key, value: Option<Bytes>) -> Result<(), Corrupt> {
-        self.load_with(key, |key| value.map(|value| format::checked(key, value)).transpose())
+        if self.cells.find(&key).is_none() {
+            let value = value.map(|value| format::checked(&key, value)).transpose();
+            let value = value.map_err(|reason| Corrupt { key: key.clone(), reason })?;
+            self.add(key, value);
+        }
+        Ok(())
     }
 
-    fn load_with(
-        &mut self,
-        key: Key,
-        read: impl FnOnce(&Key) -> Result<Option<Value>, String>,
-    ) -> Result<(), Corrupt> {
-        let Entry::Vacant(place) = self.cells.entry(key) else { return Ok(()) };
-        let value = read(place.key()).map_err(|reason| Corrupt { key: place.key().clone(), reason })?;
-        let cell = Cell { value, digest: None, used: self.clock };
-        self.bytes += cell.bytes(place.key().as_bytes().len());
-        place.insert(cell);
-        Ok(())
+    #[inline]
+    fn add(&mut self, key: Key, value: Option<Value>) {
+        if self.mode == Mode::Standalone {
+            self.order.insert(key.clone(), self.cells.add(key, value));
+        } else {
+            self.cells.add(key, value);
+        }
+    }
+
+    fn remove(&mut self, slot: Slot) -> Option<Value> {
+        let (key, value) = self.cells.remove(slot);
+        if self.mode == Mode::Standalone {
+            self.order.remove(&key);
+        }
+        value
     }
 
     /// Takes the store's rows of `range`, in order. If there are fewer than the range's limit, the
@@ -123,7 +155,13 @@ impl WorkingSet {
             Some(_) | None => range.to.clone(),
         };
         for (key, value) in rows {
-            self.load_with(key, |key| format::check(key, &value).map(|()| Some(value.into())))?;
+            let slot = if let Some(slot) = self.cells.find(&key) {
+                slot
+            } else {
+                format::check(&key, &value).map_err(|reason| Corrupt { key: key.clone(), reason })?;
+                self.cells.add(key.clone(), Some(value.into()))
+            };
+            self.order.insert(key, slot);
         }
         if range.limit > 0 {
             self.covered.push((range.from.clone(), to));
@@ -131,36 +169,39 @@ impl WorkingSet {
         Ok(())
     }
 
-    /// What the last applied entry changed, in key order; empty when asked again.
+    /// What the last entry changed in a standalone set, in key order with the meta row last; empty when asked again.
     pub fn take_writes(&mut self) -> WriteSet {
-        std::mem::take(&mut self.written)
+        self.take_changes().map(|change| (change.key, change.new.map(Value::into_bytes))).collect()
     }
 
-    /// Forgets rows, longest unused first, until at most `bytes_max` are held. Not between `needs`
+    /// What the last entry changed, for the overlay; empty when asked again.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = Change> {
+        self.written.drain(..)
+    }
+
+    /// Forgets rows, least recently loaded or written first, until at most `bytes_max` are held. Not between `needs`
     /// and `apply`.
     pub fn evict(&mut self, bytes_max: usize) {
-        if self.bytes <= bytes_max {
+        if self.bytes() <= bytes_max {
             return;
         }
-        let mut bytes_by_use: BTreeMap<u64, usize> = BTreeMap::new();
-        for (key, cell) in &self.cells {
-            *bytes_by_use.entry(cell.used).or_default() += cell.bytes(key.as_bytes().len());
+        self.forget_ranges();
+        let goal = bytes_max - (bytes_max / 8).min(EVICTION_SLACK_BYTES);
+        while let Some(oldest) = self.cells.oldest().filter(|_| self.bytes() > goal) {
+            self.remove(oldest);
         }
-        // A little more than asked, so that the next few loads do not go through all again.
-        let goal = bytes_max - bytes_max / 8;
-        while let Some(oldest) = bytes_by_use.first_entry().filter(|it| self.bytes - it.get() >= goal) {
-            self.bytes -= oldest.remove();
-        }
-        // Of those that were used together then, as many go as have to.
-        let edge = bytes_by_use.keys().next().copied().unwrap_or(u64::MAX);
-        self.cells.retain(|key, cell| {
-            let goes_too = cell.used == edge && self.bytes > goal;
-            if goes_too {
-                self.bytes -= cell.bytes(key.as_bytes().len());
+        if self.cells.shrink() {
+            for (key, slot) in &mut self.order {
+                *slot = self.cells.find(key).expect("every ordered key has a cell");
             }
-            cell.used >= edge && !goes_too
-        });
+        }
+    }
+
+    fn forget_ranges(&mut self) {
         self.covered.clear();
+        if self.mode == Mode::OverOverlay && !self.order.is_empty() {
+            self.order.clear();
+        }
     }
 
     /// Forgets which ranges are whole, where that is known of many: only a change would, and rows may be read for days
@@ -168,44 +209,43 @@ impl WorkingSet {
     pub fn forget_many_ranges(&mut self) {
         const RANGES_MAX: usize = 64;
         if self.covered.len() > RANGES_MAX {
-            self.covered.clear();
+            self.forget_ranges();
         }
     }
 
     /// About how much memory it holds.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.cells.bytes()
     }
 
-    /// Every row in memory, in key order: for checks that loaded everything.
+    /// Every row of a standalone set, in key order: for checks that loaded everything.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Bytes)> {
-        self.cells.iter().filter_map(|(key, cell)| cell.value.as_ref().map(|value| (key, &value.bytes)))
+        self.order.iter().filter_map(move |(key, slot)| Some((key, self.cells.value(*slot)?.bytes())))
     }
 
     /// What the last applied entry changed, until it is taken.
     pub(crate) fn changed(&self) -> impl Iterator<Item = (&Key, Option<&Bytes>)> {
-        self.written.iter().map(|(key, value)| (key, value.as_ref()))
+        self.written.iter().map(|change| (&change.key, change.new.as_ref().map(Value::bytes)))
     }
 
     /// `None`: unknown. `Some(None)`: known to be absent.
     pub(crate) fn cell(&self, key: &Key) -> Option<Option<&Bytes>> {
-        self.value(key).map(|value| value.map(|value| &value.bytes))
+        self.value(key).map(|value| value.map(Value::bytes))
     }
 
+    #[inline]
     pub(super) fn value(&self, key: &Key) -> Option<Option<&Value>> {
-        self.cells.get(key).map(|cell| cell.value.as_ref())
+        self.cells.find(key).map(|slot| self.cells.value(slot))
     }
 
-    /// The rows from `from` up to `to` that are in memory.
+    /// The rows from `from` up to `to` that are in `order`.
     pub(crate) fn between<'a>(
         &'a self,
         from: &Key,
         to: &Key,
     ) -> impl Iterator<Item = (&'a Key, &'a Bytes)> + use<'a> {
-        let run = (from < to).then(|| self.cells.range(from.clone()..to.clone()));
-        run.into_iter()
-            .flatten()
-            .filter_map(|(key, cell)| cell.value.as_ref().map(|value| (key, &value.bytes)))
+        let run = (from < to).then(|| self.order.range(from.clone()..to.clone()));
+        run.into_iter().flatten().filter_map(move |(key, slot)| Some((key, self.cells.value(*slot)?.bytes())))
     }
 
     /// Up to where, from `from` on, no row can be missing.
@@ -218,65 +258,51 @@ impl WorkingSet {
         known
     }
 
-    /// Makes one entry's changes the state, without rows that end as they began; then the row that
-    /// `own` makes of how much they move the state digest.
-    pub(super) fn commit(
-        &mut self,
-        changes: BTreeMap<Key, Option<Value>>,
-        own: impl FnOnce(u64) -> (Key, Value),
-    ) {
-        self.clock += 1;
-        self.covered.clear();
-        self.written = Vec::with_capacity(changes.len() + 1);
-        let mut moved = 0_u64;
-        for (key, value) in changes {
-            let bytes = value.as_ref().map(|value| value.bytes.clone());
-            let step = match value {
-                Some(new) => self.overwrite(&key, new),
-                None => self.remove(&key),
-            };
-            if let Some(step) = step {
-                moved = moved.wrapping_add(step);
-                self.written.push((key, bytes));
+    /// Makes one entry's changes the state; then the meta row, which `own` makes of how much they move the state
+    /// digest. Over an overlay that is given as 0.
+    pub(super) fn commit(&mut self, changes: KeyMap<Option<Value>>, own: impl FnOnce(u64) -> (Key, Value)) {
+        self.forget_ranges();
+        self.written.clear();
+        self.written.shrink_to(SPARE_CHANGES_MAX.max(2 * changes.len()));
+        for (key, new) in changes.into_entries() {
+            let slot = self.cells.find(&key);
+            if !self.is_same(slot.and_then(|slot| self.cells.value(slot)), new.as_ref()) {
+                self.write(key, slot, new);
             }
         }
-        let (key, value) = own(moved);
-        self.written.push((key.clone(), Some(value.bytes.clone())));
-        self.put(key, Cell { value: Some(value), digest: Some(0), used: self.clock });
-    }
-
-    /// Gives a row its new value; by how much that moves the state digest, `None` where it is the old
-    /// value.
-    fn overwrite(&mut self, key: &Key, new: Value) -> Option<u64> {
-        let key_bytes = key.as_bytes().len();
-        let cell = self.cells.entry(key.clone()).or_insert_with(|| {
-            self.bytes += CELL_OVERHEAD_BYTES + key_bytes;
-            Cell { value: None, digest: None, used: 0 }
-        });
-        if cell.value.as_ref().is_some_and(|old| old.bytes == new.bytes) {
-            return None;
+        let mut moved = 0;
+        if self.mode == Mode::Standalone {
+            self.written.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+            moved = self.written.iter().map(Change::digest).fold(0, u64::wrapping_add);
         }
-        let (old_digest, digest) = (cell.digest(key), row_digest(key, &new.bytes));
-        self.bytes -= cell.bytes(key_bytes);
-        *cell = Cell { value: Some(new), digest: Some(digest), used: self.clock };
-        self.bytes += cell.bytes(key_bytes);
-        Some(digest.wrapping_sub(old_digest))
+        let (key, meta) = own(moved);
+        let slot = self.cells.find(&key);
+        self.write(key, slot, Some(meta));
     }
 
-    /// Removed rows are rarely read, and are reloaded if they are.
-    fn remove(&mut self, key: &Key) -> Option<u64> {
-        let Entry::Occupied(place) = self.cells.entry(key.clone()) else { return None };
-        let cell = place.get().value.is_some().then(|| place.remove())?;
-        self.bytes -= cell.bytes(key.as_bytes().len());
-        Some(cell.digest(key).wrapping_neg())
-    }
-
-    fn put(&mut self, key: Key, cell: Cell) {
-        let key_bytes = key.as_bytes().len();
-        self.bytes += cell.bytes(key_bytes);
-        if let Some(old) = self.cells.insert(key, cell) {
-            self.bytes -= old.bytes(key_bytes);
+    /// Whether a write can be skipped. Over an overlay, no row is encoded to find out.
+    #[inline]
+    fn is_same(&self, old: Option<&Value>, new: Option<&Value>) -> bool {
+        let (Some(old), Some(new)) = (old, new) else { return old.is_none() && new.is_none() };
+        match self.mode {
+            Mode::Standalone => old.bytes() == new.bytes(),
+            Mode::OverOverlay => new.eager_bytes().is_some_and(|new| old.eager_bytes() == Some(new)),
         }
+    }
+
+    fn write(&mut self, key: Key, slot: Option<Slot>, value: Option<Value>) {
+        let new = value.as_ref().map(Value::compact);
+        let old = match (slot, value) {
+            (Some(slot), Some(value)) => self.cells.replace(slot, value),
+            // Removed rows are rarely read, and are reloaded if they are.
+            (Some(slot), None) => self.remove(slot),
+            // Only a row that cannot exist yet is written without being loaded.
+            (None, value) => {
+                self.add(key.clone(), value);
+                None
+            }
+        };
+        self.written.push(Change { key, old, new });
     }
 }
 
@@ -284,22 +310,22 @@ impl WorkingSet {
 mod tests {
     use super::*;
     use crate::rows::KeyBuilder;
+    use crate::rows::cells::CELL_OVERHEAD_BYTES;
 
     #[test]
-    fn the_longest_unused_rows_go_and_no_more_than_have_to() {
+    fn eviction_takes_the_least_recently_written_rows() {
         const CELL_BYTES: usize = CELL_OVERHEAD_BYTES + 1;
-        let oldest_first = [(1, 7), (1, 8), (2, 1), (2, 5), (2, 9), (3, 2), (3, 3)];
-        for bytes_max in 0..oldest_first.len() * CELL_BYTES {
+        let key = |table| KeyBuilder::room(table).key();
+        for bytes_max in 0..7 * CELL_BYTES {
             let mut rows = WorkingSet::new();
-            for (clock, room) in oldest_first {
-                rows.clock = clock;
-                rows.load(KeyBuilder::room(room).key(), None).unwrap();
+            for table in [2, 7, 8, 3, 1, 5, 9, 2, 3, 3] {
+                rows.commit(KeyMap::default(), |_| (key(table), Bytes::new().into()));
             }
             rows.evict(bytes_max);
             let count = (bytes_max - bytes_max / 8) / CELL_BYTES;
-            let mut newest: Vec<u8> = oldest_first.iter().rev().take(count).map(|(_, room)| *room).collect();
+            let mut newest: Vec<u8> = [3, 2, 9, 5, 1, 8, 7].into_iter().take(count).collect();
             newest.sort_unstable();
-            assert_eq!(rows.cells.keys().map(Key::room).collect::<Vec<_>>(), newest, "{bytes_max}");
+            assert_eq!(rows.iter().map(|(key, _)| key.room()).collect::<Vec<_>>(), newest, "{bytes_max}");
             assert_eq!(rows.bytes(), count * CELL_BYTES);
         }
     }

@@ -19,6 +19,7 @@ mod limits;
 mod links;
 mod models;
 mod outcomes;
+mod overlay;
 mod payloads;
 mod placement;
 mod random;

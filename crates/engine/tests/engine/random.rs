@@ -39,7 +39,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut world = Self {
             kept: Machine::new(Memory::Keeps),
             forgotten: Machine::new(Memory::Forgets),
@@ -266,7 +266,7 @@ impl World {
         }
     }
 
-    fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         let command = match self.dice.below(100) {
             0..=17 => Some(self.client()),
             18..=24 => Some(self.entity_client()),

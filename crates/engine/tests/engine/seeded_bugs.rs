@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use engine::mutants;
 
 use crate::scenarios::{tell, transcripts};
-use crate::{catalog, models, recovery};
+use crate::{catalog, models, overlay, recovery};
 
 fn tells_otherwise(text: &str, tell: fn(&str) -> String) -> bool {
     catch_unwind(AssertUnwindSafe(|| tell(text))).ok().as_deref() != Some(text)
@@ -16,6 +16,7 @@ fn tells_otherwise(text: &str, tell: fn(&str) -> String) -> bool {
 
 fn is_seen() -> bool {
     catch_unwind(recovery::basic_rules).is_err()
+        || catch_unwind(overlay::basic_rules).is_err()
         || catalog::TRANSCRIPTS.iter().any(|name| tells_otherwise(&catalog::transcript(name), catalog::tell))
         || transcripts().iter().any(|(_, text)| tells_otherwise(text, tell))
         || !matches!(catch_unwind(models::seed_sets::explore), Ok(Ok(_)))

@@ -189,7 +189,7 @@ impl Partition {
                 let (applied, digest) = self.see(catalog::applied)?;
                 Ok(view::Meta { applied, digest, ..meta })
             }
-            Machine::Partition { .. } => Ok(meta),
+            Machine::Partition { .. } => Ok(self.with_digest(meta)),
         }
     }
 
@@ -233,7 +233,11 @@ impl Partition {
 
     /// What the rows say of the partition as a whole, entries that are only proposed included.
     pub fn meta(&mut self) -> Result<view::Meta, Halt> {
-        self.load_meta()
+        self.load_meta().map(|meta| self.with_digest(meta))
+    }
+
+    fn with_digest(&mut self, meta: view::Meta) -> view::Meta {
+        view::Meta { digest: self.overlay.digest().unwrap_or(meta.digest), ..meta }
     }
 
     /// Every row, including uncommitted changes, for invariant checks.
@@ -241,7 +245,9 @@ impl Partition {
         let (from, to) = (Bytes::new(), Bytes::from_static(&[u8::MAX; 64]));
         let range = Range { from: Key::from_bytes(from), to: Key::from_bytes(to), limit: usize::MAX };
         let mut rows = WorkingSet::new();
-        rows.load_range(&range, loading::scan(&range, &self.overlay, &self.tables, &mut 0)?)?;
+        let newer = self.overlay.upto(u64::MAX);
+        let newer = newer.iter().map(|(key, value)| (key, value.as_ref()));
+        rows.load_range(&range, loading::merge(&range, newer, &self.tables, &mut 0)?)?;
         Ok(rows)
     }
 
@@ -256,6 +262,7 @@ impl Partition {
         QueryResult::Members(members, ReplicationProgress { lags, unheard, position: self.position() })
     }
 
+    /// Like [`Self::meta`], but cheaper: the digest may be stale.
     pub(super) fn load_meta(&mut self) -> Result<view::Meta, Halt> {
         let meta = self.see(view::meta)?;
         match self.machine {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::{Epoch, Lineage, LogId};
-use engine::rows::WorkingSet;
+use engine::rows::{Overlay, WorkingSet};
 use engine::time::Timestamp;
 use replication::{Group, ReplicaId, Sum};
 use storage::tables::Tables;
@@ -23,7 +23,6 @@ use super::log_writer::Demand;
 use super::machine::Machine;
 use super::maintenance::Retained;
 use super::messages::{Event, LogOutput, Outputs, Perform, Settled, Unavailable};
-use super::overlay::Overlay;
 use super::replica::backpressure::Waiting;
 use super::replica::committing::Committing;
 use super::replica::timeline::Timeline;
@@ -209,7 +208,7 @@ impl Partition {
             retained: Retained::new(group.take_applied_entries(), applied.index),
             group,
             tables,
-            rows: WorkingSet::new(),
+            rows: machine.working_set(),
             overlay: Overlay::default(),
             leader: None,
             row_share: tuning.working_set.share(),

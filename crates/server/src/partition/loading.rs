@@ -4,11 +4,10 @@
 //! engine is called repeatedly until it reports no missing rows.
 
 use bytes::Bytes;
-use engine::rows::{Key, Needs, Range, WorkingSet};
+use engine::rows::{Found, Key, Needs, Overlay, Range, WorkingSet};
 use storage::tables::Tables;
 
 use super::core::Halt;
-use super::overlay::{Found, Overlay};
 
 /// Loads everything that `needs` names; how many rows were looked up in the tables.
 pub(super) fn load(
@@ -48,23 +47,32 @@ fn scan_once(
     read: &mut u64,
 ) -> Result<Vec<(Key, Bytes)>, Halt> {
     let found = scan(range, overlay, tables, read)?;
-    if range.limit > 0 {
-        overlay.note_gap(&range.from, found.first().map_or(&range.to, |(first, _)| first));
-    }
+    overlay.note_gap(range, found.first().map(|(first, _)| first));
     Ok(found)
 }
 
 /// The first `range.limit` rows of a range, overlay over tables.
 pub(super) fn scan(
     range: &Range,
-    overlay: &Overlay,
+    overlay: &mut Overlay,
+    tables: &Tables,
+    read: &mut u64,
+) -> Result<Vec<(Key, Bytes)>, Halt> {
+    let rest =
+        Range { from: overlay.skip_gap(&range.from).clone(), to: range.to.clone(), limit: range.limit };
+    merge(&rest, overlay.range(&rest.from, &rest.to), tables, read)
+}
+
+/// The first `range.limit` rows of a range: those of the tables, with the ordered `newer` ones applied.
+pub(super) fn merge<'a>(
+    range: &Range,
+    newer: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>,
     tables: &Tables,
     read: &mut u64,
 ) -> Result<Vec<(Key, Bytes)>, Halt> {
     let mut found = Vec::new();
-    let first = overlay.skip_gap(&range.from);
-    let mut newer = overlay.range(first, &range.to).peekable();
-    let mut from = first.as_bytes().to_vec();
+    let mut newer = newer.peekable();
+    let mut from = range.from.as_bytes().to_vec();
     let mut page = range.limit.clamp(1, PAGE_ROWS);
     loop {
         let stored = tables.scan(&from, range.to.as_bytes(), page)?;
@@ -126,6 +134,7 @@ mod tests {
     use std::sync::Arc;
 
     use engine::id::LogId;
+    use engine::rows::Change;
     use platform::fault::{SimDisk, SimEntropy};
     use storage::tables::{Batch, Durability, Options};
 
@@ -136,7 +145,8 @@ mod tests {
     }
 
     fn checkpoint(overlay: &mut Overlay, tables: &Tables, upto: u64) {
-        let writes = overlay.upto(upto).into_iter().map(|(key, value)| (key.into_bytes(), value)).collect();
+        let writes =
+            overlay.checkpoint(upto).into_iter().map(|(key, value)| (key.into_bytes(), value)).collect();
         tables.store(Batch { writes, applied: tables.applied().unwrap() }, Durability::Checkpoint).unwrap();
         overlay.stored(upto);
     }
@@ -149,8 +159,8 @@ mod tests {
         for index in 1..20_000 {
             let (row, value) =
                 (key(random.below(32)), (random.below(4) == 0).then(|| key(index).into_bytes()));
-            rows.insert(row.clone(), value.clone());
-            overlay.push(LogId { term: 1, index }, vec![(row, value)]);
+            let old = rows.insert(row.clone(), value.clone()).flatten();
+            overlay.push(LogId { term: 1, index }, [Change::new(row, old, value)]);
             match random.below(100) {
                 0 => checkpoint(&mut overlay, &tables, committed.0),
                 1 => {

@@ -111,7 +111,15 @@ impl Machine {
         }
     }
 
-    /// A number made of all rows but the machine's own, kept by `apply`.
+    /// An empty working set. The catalog changes too rarely to gain from deferring its digest.
+    pub(super) fn working_set(self) -> WorkingSet {
+        match self {
+            Self::Partition { .. } => WorkingSet::over_overlay(),
+            Self::Catalog => WorkingSet::new(),
+        }
+    }
+
+    /// The state digest in the meta row. If the overlay has one, this one is stale.
     pub(super) fn digest(self, rows: &WorkingSet) -> Result<u64, Needs> {
         match self {
             Self::Partition { .. } => view::meta(rows).map(|meta| meta.digest),

@@ -3,7 +3,7 @@
 //!
 //! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs
 //! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`,
-//!   [`machine`], [`overlay`]: parts of the core
+//!   [`machine`]: parts of the core
 //! - [`runner`]: drives cores; [`executor`]: executes their effects
 //! - `replica`: membership, Raft messages and snapshots
 //! - [`address`], [`mailbox`], [`watch`], [`clock`]: the interface to the rest of the server
@@ -29,7 +29,6 @@ pub mod mailbox;
 pub mod maintenance;
 pub mod messages;
 pub mod mutants;
-pub mod overlay;
 pub mod owner;
 pub mod panics;
 pub mod payloads;

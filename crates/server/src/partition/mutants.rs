@@ -15,7 +15,6 @@ pub const ALL: &[&str] = &[
     "overlay-kept-on-deposition",
     "checkpoint-takes-proposed",
     "overlay-dropped-before-stored",
-    "gap-hides-a-new-row",
     "outstanding-forgotten",
     "refused-work-forgotten",
     "messages-never-sent-again",

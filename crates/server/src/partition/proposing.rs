@@ -8,7 +8,6 @@ use engine::limits;
 use engine::partition::command::{Command, LockWay, OperationActionKind};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
-use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 
 use super::core::{Halt, LogSpace, Partition};
@@ -119,7 +118,7 @@ impl Partition {
             refuse(tickets, &Unavailable::Halted(halt.to_string()), outputs);
         })?;
         if let Err(refused) = self.group.propose(data) {
-            self.rows = WorkingSet::new();
+            self.rows.clear();
             let why = match refused {
                 replication::ProposeError::Busy => Unavailable::Overloaded,
                 replication::ProposeError::NotEstablished
@@ -132,9 +131,8 @@ impl Partition {
         }
         self.last_at = at;
         self.applied = place;
-        let writes = self.rows.take_writes();
-        self.committing.on_proposed(writes.len());
-        self.overlay.push(place, writes);
+        let changed = self.overlay.push(place, self.rows.take_changes());
+        self.committing.on_proposed(changed);
         self.sum_up(place)?;
         self.dirty_since.get_or_insert(now);
         let replies = applied.effects.iter().filter_map(|effect| match effect {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use engine::id::LogId;
-use engine::rows::WorkingSet;
+use engine::rows::{Overlay, WriteSet};
 use engine::time::Timestamp;
 use replication::{Error, Input, Membership, ReplicaId};
 use storage::tables::Tables;
@@ -17,7 +17,6 @@ use super::core::{Halt, Partition, Storing};
 use super::maintenance::Retained;
 use super::messages::{Event, Outputs, StoreOutput};
 use super::mutants;
-use super::overlay::Overlay;
 use super::replica::committing::Committing;
 use super::replica::timeline::Timeline;
 
@@ -32,7 +31,7 @@ impl Partition {
             self.dirty_since = None;
             // Nothing has changed since the checkpoint began: the partition is idle and the tables
             // are complete.
-            self.rows = WorkingSet::new();
+            self.rows.clear();
         }
         let archived =
             if mutants::active("unarchived-entries-compacted") { upto } else { self.first_retained() - 1 };
@@ -62,7 +61,9 @@ impl Partition {
         if self.storing == Storing::Busy || !enough {
             return;
         }
-        outputs.store = Some(self.store_output());
+        let proposed = mutants::active("checkpoint-takes-proposed");
+        let writes = self.overlay.checkpoint(if proposed { u64::MAX } else { self.committed.index });
+        outputs.store = Some(self.store_output(writes));
         if mutants::active("overlay-dropped-before-stored") {
             self.overlay.stored(self.committed.index);
         }
@@ -71,9 +72,7 @@ impl Partition {
     }
 
     /// Everything committed that the tables lack, as one transaction.
-    fn store_output(&self) -> StoreOutput {
-        let proposed = mutants::active("checkpoint-takes-proposed");
-        let writes = self.overlay.upto(if proposed { u64::MAX } else { self.committed.index });
+    fn store_output(&self, writes: WriteSet) -> StoreOutput {
         StoreOutput {
             batch: storage::tables::Batch {
                 writes: writes.into_iter().map(|(key, value)| (key.into_bytes(), value)).collect(),
@@ -83,11 +82,12 @@ impl Partition {
         }
     }
 
-    /// What a clean stop leaves for the tables, so that the next start has nothing to replay.
+    /// What a clean stop leaves for the tables, so that the next start has nothing to replay. The core must
+    /// not be stepped once this is stored.
     pub fn last_store(&self) -> Option<StoreOutput> {
         let clean =
             self.halted.is_none() && self.storing != Storing::Busy && self.committed.index > self.stored;
-        clean.then(|| self.store_output())
+        clean.then(|| self.store_output(self.overlay.upto(self.committed.index)))
     }
 
     /// Whether this replica has the partition's rows. A witness stores only the log, and never
@@ -143,7 +143,7 @@ impl Partition {
         self.timeline = Timeline::of(&tables.applied()?);
         self.tables = tables;
         if !mutants::active("rows-kept-when-replaced") {
-            self.rows = WorkingSet::new();
+            self.rows.clear();
             self.overlay = Overlay::default();
         }
         (self.applied, self.committed, self.stored) = (id, id, id.index);

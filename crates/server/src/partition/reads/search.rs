@@ -4,11 +4,10 @@ use bytes::Bytes;
 use engine::id::InstanceId;
 use engine::partition::search::{self, Matches, Search, Store};
 use engine::partition::view;
-use engine::rows::{Key, Range};
+use engine::rows::{Found, Key, Range};
 
 use crate::partition::core::{Halt, Partition};
 use crate::partition::loading;
-use crate::partition::overlay::Found;
 
 struct Uncached<'a>(&'a mut Partition);
 
@@ -16,7 +15,7 @@ impl Store for Uncached<'_> {
     type Error = Halt;
 
     fn scan(&mut self, range: &Range) -> Result<Vec<(Key, Bytes)>, Halt> {
-        loading::scan(range, &self.0.overlay, &self.0.tables, &mut self.0.rows_read)
+        loading::scan(range, &mut self.0.overlay, &self.0.tables, &mut self.0.rows_read)
     }
 
     fn get(&mut self, key: &Key) -> Result<Option<Bytes>, Halt> {

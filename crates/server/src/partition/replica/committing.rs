@@ -99,7 +99,7 @@ impl Partition {
                 self.machine.decode(data).map_err(|error| Halt::Entry { id, why: error.to_string() })?;
             self.apply_at(id, &entry)?;
             self.last_at = self.last_at.max(entry.at());
-            self.overlay.push(id, self.rows.take_writes());
+            self.overlay.push(id, self.rows.take_changes());
             self.sum_up(id)?;
         }
         self.applied = id;

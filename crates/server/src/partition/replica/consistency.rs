@@ -1,6 +1,6 @@
 //! Checks that replicas at the same log index have the same rows.
 //!
-//! At regular indexes each replica reports the state digest that `apply` maintains. A replica that
+//! At regular indexes each replica reports its state digest. A replica that
 //! differs from a quorum halts. `replication` exchanges and compares the digests.
 
 use engine::id::LogId;
@@ -22,7 +22,7 @@ impl Partition {
     /// The digest of its rows, entries that are only proposed included.
     pub fn digest(&mut self) -> Result<u64, Halt> {
         let machine = self.machine;
-        self.see(|rows| machine.digest(rows))
+        self.overlay.digest().map_or_else(|| self.see(|rows| machine.digest(rows)), Ok)
     }
 
     /// Reports the digests of committed entries.

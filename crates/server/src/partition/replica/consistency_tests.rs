@@ -188,10 +188,13 @@ fn grow(replicas: &mut [Replica], entries: u64) {
 }
 
 /// Changes a replica's rows without a log entry.
-fn spoil(replica: &mut Replica, how: usize) {
-    let entry = replica.core.machine.entry(now(), 0, Request::Partition(start(1_000_000 + how)));
-    replica.core.apply_at(replica.core.applied(), &entry).unwrap();
-    drop(replica.core.rows.take_writes());
+fn spoil(replicas: &mut [Replica], which: usize) {
+    until(replicas, |replicas| replicas[which].core.applied() == replicas[which].core.committed());
+    let core = &mut replicas[which].core;
+    let entry = core.machine.entry(now(), 0, Request::Partition(start(1_000_000 + which)));
+    core.apply_at(core.applied(), &entry).unwrap();
+    core.overlay.push(core.applied, core.rows.take_changes());
+    core.overlay.commit(core.applied.index);
 }
 
 #[test]
@@ -208,7 +211,7 @@ fn a_replica_whose_rows_differ_halts_and_the_others_go_on() {
         grow(&mut replicas, 5);
         let leader = leader(&replicas).unwrap();
         let wrong = if leads { leader } else { (leader + 1) % 3 };
-        spoil(&mut replicas[wrong], 0);
+        spoil(&mut replicas, wrong);
         grow(&mut replicas, 3 * COMPARED_EVERY);
         for (at, replica) in replicas.iter().enumerate() {
             let says = replica.halted.as_deref().unwrap_or_default();
@@ -221,8 +224,8 @@ fn a_replica_whose_rows_differ_halts_and_the_others_go_on() {
 fn replicas_that_all_differ_go_on_and_say_so() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
-    spoil(&mut replicas[0], 0);
-    spoil(&mut replicas[1], 1);
+    spoil(&mut replicas, 0);
+    spoil(&mut replicas, 1);
     grow(&mut replicas, 3 * COMPARED_EVERY);
     assert!(replicas.iter().all(|replica| replica.halted.is_none() && replica.core.group().is_disputed()));
 }

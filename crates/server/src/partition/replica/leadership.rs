@@ -13,7 +13,6 @@ use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::feed::command::{LeasePlace, LeaseStands, TellOfLease};
 use engine::partition::{Cursor, feed};
-use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use replication::Role;
 
@@ -191,7 +190,7 @@ impl Partition {
         outputs.settled.extend(leader.end());
         outputs.perform.push(Perform::LeadingEnded);
         if !mutants::active("working-set-kept-on-deposition") {
-            self.rows = WorkingSet::new();
+            self.rows.clear();
         }
         if !mutants::active("overlay-kept-on-deposition") {
             self.overlay.drop_tail();

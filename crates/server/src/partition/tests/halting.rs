@@ -11,7 +11,7 @@ fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
     let mut solo = with_stored_history(&disk);
     let event = event(&mut solo);
     rot_history(&disk);
-    solo.partition.rows = WorkingSet::new();
+    solo.partition.rows.clear();
     let mut outputs = Outputs::default();
     solo.partition.step(event, solo.now, &mut outputs);
     assert!(outputs.halted.is_some());

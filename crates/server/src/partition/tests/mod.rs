@@ -22,7 +22,6 @@ use engine::partition::command::{
 };
 use engine::partition::effect::Reply;
 use engine::partition::view;
-use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use platform::fault::{SimClock, SimDisk};
 use replication::{Group, ReplicaId};

@@ -2,11 +2,11 @@
 //!
 //! Timers, request ids and swept rows are deleted from the front of their table, but stay on disk
 //! until the next checkpoint. Without this cache, each scan would revisit them all. Dropping a gap
-//! is always safe. `loading` discovers gaps.
+//! is always safe. Scans discover gaps.
 
 use std::collections::BTreeMap;
 
-use engine::rows::Key;
+use crate::rows::Key;
 
 /// Runs `[from, to)`, by `from`. Invariant: none has a row, and no two touch.
 #[derive(Debug, Default)]
