@@ -5,6 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
@@ -15,7 +16,13 @@ const HELD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream that only [`Self::uncork`] and its shutdown flush. Clones are the same stream.
 #[derive(Debug)]
-pub struct Corked<S>(Arc<Mutex<BufWriter<S>>>);
+pub struct Corked<S>(Arc<Inner<S>>);
+
+#[derive(Debug)]
+struct Inner<S> {
+    stream: Mutex<BufWriter<S>>,
+    has_read: AtomicBool,
+}
 
 impl<S> Clone for Corked<S> {
     fn clone(&self) -> Self {
@@ -26,7 +33,18 @@ impl<S> Clone for Corked<S> {
 impl<S: AsyncWrite + Unpin> Corked<S> {
     /// Corks a stream.
     pub fn new(stream: S) -> Self {
-        Self(Arc::new(Mutex::new(BufWriter::with_capacity(HELD_BYTES_MAX, stream))))
+        let stream = Mutex::new(BufWriter::with_capacity(HELD_BYTES_MAX, stream));
+        Self(Arc::new(Inner { stream, has_read: AtomicBool::new(false) }))
+    }
+
+    /// Whether written bytes are waiting for [`Self::uncork`].
+    pub fn has_output(&self) -> bool {
+        !self.stream().buffer().is_empty()
+    }
+
+    /// Whether a read has completed since the last call.
+    pub fn take_has_read(&self) -> bool {
+        self.0.has_read.swap(false, Ordering::Relaxed)
     }
 
     /// Sends what was written; to be called at the end of each round. Where the stream takes only a part, the task is
@@ -39,7 +57,7 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
     }
 
     fn stream(&self) -> Pin<MutexGuard<'_, BufWriter<S>>> {
-        Pin::new(self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Pin::new(self.0.stream.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -49,7 +67,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Corked<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stream().as_mut().poll_read(context, into)
+        let read = self.stream().as_mut().poll_read(context, into);
+        if read.is_ready() {
+            self.0.has_read.store(true, Ordering::Relaxed);
+        }
+        read
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) type Stub = TaskHubSidecarServiceClient<Transport>;
 /// A connection and what goes with each request on it.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    transport: Transport,
+    pub(super) transport: Transport,
     /// Whether the address has an explicit scheme.
     has_scheme: bool,
     stub: Stub,

@@ -4,13 +4,15 @@
 //! - [`instance`], [`query`]: instance metadata and filters;
 //! - [`history`], [`entities`]: histories and entity state;
 //! - [`task_hub`]: singletons and app lease takeover;
-//! - `actions`: instance management; `access`: credentials; `link`, `transport`, `unary`: the connection.
+//! - `actions`: instance management; `access`: credentials; `link`, `transport`, `connection`, `unary`:
+//!   the network.
 //!
 //! Failed calls are not retried, because only the caller knows whether that is safe. See
 //! [`Error::is_outcome_unknown`].
 
 pub(crate) mod access;
 mod actions;
+mod connection;
 pub(crate) mod entities;
 pub(crate) mod handle;
 pub(crate) mod history;
@@ -23,6 +25,7 @@ mod transport;
 mod unary;
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::time::Duration;
 
 use outlast_proto::durable_task as pb;
@@ -56,7 +59,7 @@ use start::Start;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Client {
-    link: Link,
+    link: Arc<Link>,
 }
 
 impl Client {
@@ -72,7 +75,7 @@ impl Client {
     /// # Errors
     /// The address is invalid. Connection errors surface on the first call.
     pub fn new(address: &str) -> Result<Self, Error> {
-        Ok(Self { link: Link::new(address, None, None)? })
+        Ok(Self { link: Arc::new(Link::new(address, None, None)?) })
     }
 
     /// Sets the credentials and trusted CA certificates.
@@ -86,7 +89,7 @@ impl Client {
     /// ```
     #[must_use]
     pub fn access(mut self, access: &Access) -> Self {
-        self.link = self.link.access(access);
+        self.link = Arc::new(Arc::unwrap_or_clone(self.link).access(access));
         self
     }
 
@@ -104,8 +107,9 @@ impl Client {
     /// The name is invalid.
     pub fn task_hub(mut self, name: &str) -> Result<Self, Error> {
         let invalid = |_| Error::Invalid(format!("hub name '{name}'"));
-        self.link.hub = Some(AsciiMetadataValue::try_from(name).map_err(invalid)?);
-        self.link.describe();
+        let link = Arc::make_mut(&mut self.link);
+        link.hub = Some(AsciiMetadataValue::try_from(name).map_err(invalid)?);
+        link.describe();
         Ok(self)
     }
 
@@ -120,8 +124,9 @@ impl Client {
     /// ```
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
-        self.link.deadline = deadline;
-        self.link.describe();
+        let link = Arc::make_mut(&mut self.link);
+        link.deadline = deadline;
+        link.describe();
         self
     }
 

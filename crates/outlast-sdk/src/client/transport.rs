@@ -1,9 +1,7 @@
 //! The HTTP/2 connection of a client or worker, opened lazily and reopened when lost.
 //!
-//! Calls are written directly to the connection, because a queue and a task per call would cost more than
-//! these small calls do. Only requests that the server has not processed are retried.
+//! Only requests that the server has not processed are retried.
 
-use std::error::Error as _;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -11,36 +9,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, Uri, header};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper::rt::Executor;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use outlast_proto::{Corked, Host};
+use http_body_util::BodyExt as _;
+use outlast_proto::Host;
+use prost::bytes::Bytes;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::access;
+use super::connection::{Connection, ResponseBody};
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Keepalive interval and timeout.
-const KEEPALIVE: Duration = Duration::from_secs(20);
-/// Flow control: what a worker may be sent before it has read.
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Maximum connections on which to try an unprocessed request. A proxy may close one every thousand calls of
 /// a burst.
 const SENDINGS_MAX: u32 = 16;
-const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
+pub(super) const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
 
 /// Request extension: deadline for the response headers.
 #[derive(Debug, Clone, Copy)]
@@ -59,7 +47,7 @@ struct Shared {
     host: Host,
     /// `None` disables TLS.
     tls: Option<Arc<ClientConfig>>,
-    open: Mutex<Option<SendRequest<Body>>>,
+    open: Mutex<Option<Arc<Connection>>>,
     /// Held while connecting, so that concurrent callers share one attempt.
     opening: tokio::sync::Mutex<()>,
 }
@@ -107,12 +95,12 @@ impl Transport {
         Self::to(self.0.authority.clone(), kept.or_else(|| Some(access::tls(authorities.cloned()))))
     }
 
-    fn usable(&self) -> Option<SendRequest<Body>> {
+    fn usable(&self) -> Option<Arc<Connection>> {
         let open = self.0.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.as_ref().filter(|connection| !connection.is_closed()).cloned()
+        open.as_ref().filter(|connection| connection.accepts_calls()).cloned()
     }
 
-    async fn connection(&self) -> Result<SendRequest<Body>, Status> {
+    async fn connection(&self) -> Result<Arc<Connection>, Status> {
         match self.usable() {
             Some(connection) => Ok(connection),
             // Boxed to keep the handshake state out of every call's future.
@@ -120,7 +108,7 @@ impl Transport {
         }
     }
 
-    async fn open(&self) -> Result<SendRequest<Body>, Status> {
+    async fn open(&self) -> Result<Arc<Connection>, Status> {
         let _alone = self.0.opening.lock().await;
         if let Some(connection) = self.usable() {
             return Ok(connection);
@@ -130,62 +118,85 @@ impl Transport {
         self.0.host.find().await.map_err(|error| failed(&error))?;
         let connected = tokio::time::timeout(CONNECT_MAX, connect(&self.0)).await;
         let connected = connected.map_err(|_| failed(&"timed out"))?;
-        let connection = connected.map_err(|error| failed(&error))?;
-        *self.0.open.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
+        let connection = Arc::new(connected.map_err(|error| failed(&error))?);
+        *self.0.open.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&connection));
         Ok(connection)
     }
 
-    /// Sends a request with a path-only URI, and resends it if the server did not process it.
+    /// Sends a request, and resends it if the server did not process it.
     pub(super) async fn send(
-        self,
-        request: impl Fn() -> Request<Body>,
-    ) -> Result<Response<Incoming>, Status> {
+        &self,
+        head: impl Fn() -> Request<()>,
+        body: Bytes,
+    ) -> Result<Response<ResponseBody>, Status> {
         let mut sendings = 1;
         loop {
-            match self.connection().await?.send_request(self.addressed(request())?).await {
-                Err(error) if is_unseen(&error) && sendings < SENDINGS_MAX => sendings += 1,
-                sent => return sent.map_err(|error| self.broken(&error)),
+            let connection = self.connection().await?;
+            let opened = connection.open(head()).map(|(call, mut stream)| {
+                // A failure shows in the response.
+                let _closed = stream.send_data(body.clone(), true);
+                call
+            });
+            let error = match opened {
+                Ok(call) => match call.response().await {
+                    Err(error) if is_unseen(&error) => error,
+                    response => return response.map_err(|error| self.broken(&error)),
+                },
+                Err(error) => error,
+            };
+            if sendings == SENDINGS_MAX {
+                return Err(self.broken(&error));
             }
+            sendings += 1;
         }
     }
 
-    /// The same for a request of a generated stub.
-    async fn forward(self, request: Request<Body>) -> Result<Response<Incoming>, Status> {
-        if request.extensions().get::<Opening>().is_some() {
-            let sent = self.connection().await?.send_request(self.addressed(request)?).await;
-            return sent.map_err(|error| self.broken(&error));
+    /// The same for a request of a generated stub, whose URI is only a path.
+    async fn forward(self, request: Request<Body>) -> Result<Response<ResponseBody>, Status> {
+        let (mut parts, body) = request.into_parts();
+        let path = parts.uri.path_and_query().cloned();
+        parts.uri = self.uri(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
+        parts.headers.insert(header::USER_AGENT, AGENT);
+        let is_opening = std::mem::take(&mut parts.extensions).get::<Opening>().is_some();
+        let head = || Request::from_parts(parts.clone(), ());
+        if !is_opening {
+            let body = body.collect().await?.to_bytes();
+            return self.send(head, body).await;
         }
-        let (head, body) = request.into_parts();
-        let body = Full::new(body.collect().await?.to_bytes());
-        self.send(|| Request::from_parts(head.clone(), Body::new(body.clone()))).await
+        let mut connection = self.connection().await?;
+        let mut opened = connection.open(head());
+        if opened.is_err() {
+            // The server has sent GOAWAY since the last call.
+            connection = self.connection().await?;
+            opened = connection.open(head());
+        }
+        let (call, stream) = opened.map_err(|error| self.broken(&error))?;
+        connection.upload(stream, body).await;
+        call.response().await.map_err(|error| self.broken(&error))
     }
 
-    fn addressed(&self, mut request: Request<Body>) -> Result<Request<Body>, Status> {
-        let path = request.uri().path_and_query().cloned();
-        let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
-        let scheme = if self.0.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let uri = Uri::builder().scheme(scheme).authority(self.0.authority.clone()).path_and_query(path);
-        *request.uri_mut() = uri.build().map_err(|error| Status::internal(error.to_string()))?;
-        request.headers_mut().insert(header::USER_AGENT, AGENT);
-        Ok(request)
+    pub(super) fn uri(&self, path: PathAndQuery) -> Uri {
+        let mut parts = http::uri::Parts::default();
+        parts.scheme = Some(if self.0.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP });
+        parts.authority = Some(self.0.authority.clone());
+        parts.path_and_query = Some(path);
+        Uri::from_parts(parts).expect("a scheme, an authority and a path make a URI")
     }
 
-    fn broken(&self, error: &hyper::Error) -> Status {
+    fn broken(&self, error: &h2::Error) -> Status {
         Status::unavailable(format!("connection to {}: {error}", self.0.authority))
     }
 }
 
-/// Whether the request was never sent, or the server reports that it did not process it (RFC 9113, 8.7).
-fn is_unseen(error: &hyper::Error) -> bool {
-    let said = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|it| it.is_remote());
-    error.is_canceled()
-        || said.is_some_and(|it| it.is_go_away() || it.reason() == Some(h2::Reason::REFUSED_STREAM))
+/// Whether the server reports that it did not process the request (RFC 9113, 8.7).
+fn is_unseen(error: &h2::Error) -> bool {
+    error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
 }
 
 impl Service<Request<Body>> for Transport {
-    type Response = Response<Incoming>;
+    type Response = Response<ResponseBody>;
     type Error = Status;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Incoming>, Status>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<ResponseBody>, Status>> + Send>>;
 
     fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         Poll::Ready(Ok(()))
@@ -202,66 +213,15 @@ impl Service<Request<Body>> for Transport {
     }
 }
 
-/// Newly started calls, which the connection's own task drives.
-#[derive(Clone, Default)]
-struct Begun(Arc<Mutex<Vec<Task>>>);
-
-type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
-
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
-    fn execute(&self, task: F) {
-        let task = Box::pin(tokio::task::unconstrained(task));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(task);
-    }
-}
-
-type Connected = Result<SendRequest<Body>, Box<dyn std::error::Error + Send + Sync>>;
-
-async fn connect(Shared { authority, host, tls, .. }: &Shared) -> Connected {
+async fn connect(
+    Shared { authority, host, tls, .. }: &Shared,
+) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
     let stream = host.connect().await?;
     stream.set_nodelay(true)?;
-    let Some(tls) = tls else { return speak(stream).await };
+    let Some(tls) = tls else { return Ok(Connection::handshake(stream).await?) };
     let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned())?;
-    speak(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?).await
-}
-
-async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Connected {
-    let (stream, begun) = (Corked::new(stream), Begun::default());
-    let (sender, connection) = http2::Builder::new(begun.clone())
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .handshake::<_, Body>(TokioIo::new(stream.clone()))
-        .await?;
-    tokio::spawn(async move {
-        // Dropped when the connection stops accepting calls, so that new calls reconnect. Open calls
-        // continue.
-        let mut connection = Some(connection);
-        let mut tasks = FuturesUnordered::new();
-        outlast_proto::in_rounds(|context| {
-            loop {
-                // Each call receives the error separately.
-                connection.take_if(|connection| Pin::new(connection).poll(context).is_ready());
-                let ended = connection.is_none();
-                let new = std::mem::take(&mut *begun.0.lock().unwrap_or_else(PoisonError::into_inner));
-                tasks.extend(new);
-                let mut done = false;
-                while let Poll::Ready(Some(())) = tasks.poll_next_unpin(context) {
-                    done = true;
-                }
-                if ended && tasks.is_empty() {
-                    return Poll::Ready(());
-                }
-                if ended || !done {
-                    return stream.uncork(context).map_or(Poll::Ready(()), |()| Poll::Pending);
-                }
-            }
-        })
-        .await;
-    });
-    Ok(sender)
+    let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?;
+    Ok(Connection::handshake(stream).await?)
 }
 
 #[cfg(test)]
@@ -271,7 +231,7 @@ mod tests {
     use std::pin::pin;
 
     use hyper::service::service_fn;
-    use hyper_util::rt::TokioExecutor;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::Notify;
 

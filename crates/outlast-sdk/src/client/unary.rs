@@ -3,26 +3,26 @@
 //! It has no middleware, sizes buffers exactly and reuses headers. Streams and other calls use the generated
 //! stub.
 
-use std::convert::Infallible;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
+use std::pin::pin;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::{Frame, Incoming};
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use http_body_util::BodyExt as _;
 use prost::Message;
 use prost::bytes::{Buf as _, BufMut as _, Bytes};
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::MESSAGE_BYTES_MAX;
+use super::connection::ResponseBody;
 use super::link::Link;
+use super::transport::AGENT;
 
 /// Bytes before a message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
-const TIMEOUT: &str = "grpc-timeout";
+static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// A timeout has at most eight digits.
 const TIMEOUT_DIGITS_MAX: u128 = 99_999_999;
 /// The longest timeout that fits those digits, about three years.
@@ -35,7 +35,8 @@ pub(super) fn headers(deadline: Duration) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert(header::TE, HeaderValue::from_static("trailers"));
-    headers.insert(TIMEOUT, timeout(deadline));
+    headers.insert(header::USER_AGENT, AGENT);
+    headers.insert(&TIMEOUT, timeout(deadline));
     headers
 }
 
@@ -56,17 +57,18 @@ impl Link {
         deadline: Duration,
     ) -> Result<Out, Status> {
         let request = || {
-            let mut request = Request::new(Body::new(OneMessage(Some(framed(message)))));
+            let mut request = Request::new(());
             *request.method_mut() = Method::POST;
             *request.version_mut() = Version::HTTP_2;
-            *request.uri_mut() = Uri::from_static(path);
+            *request.uri_mut() = self.transport.uri(PathAndQuery::from_static(path));
             request.headers_mut().clone_from(&self.headers);
             if deadline != self.deadline {
-                request.headers_mut().insert(TIMEOUT, timeout(deadline));
+                request.headers_mut().insert(&TIMEOUT, timeout(deadline));
             }
             request
         };
-        let sent = pin!(async { read(self.transport().send(request).await?).await });
+        let sent = pin!(async { let body = body_of(self.transport.send(request, framed(message)).await?)?;
+ read(body).await });
         let late = |_| Status::deadline_exceeded(format!("no response within {deadline:?}"));
         tokio::time::timeout(deadline, sent).await.map_err(late)?
     }
@@ -95,25 +97,6 @@ impl Link {
     }
 }
 
-/// A request body. It omits `content-length`, which would differ per call and duplicate the gRPC prefix.
-struct OneMessage(Option<Bytes>);
-
-impl hyper::body::Body for OneMessage {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        Poll::Ready(self.0.take().map(|message| Ok(Frame::data(message))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.is_none()
-    }
-}
-
 fn framed(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
@@ -123,7 +106,7 @@ fn framed(message: &impl Message) -> Bytes {
     bytes.into()
 }
 
-async fn read<Out: Message + Default>(answer: Response<Incoming>) -> Result<Out, Status> {
+fn body_of(answer: Response<ResponseBody>) -> Result<ResponseBody, Status> {
     let (head, body) = answer.into_parts();
     // An error may be a trailers-only response.
     if let Some(status) =
@@ -134,14 +117,28 @@ async fn read<Out: Message + Default>(answer: Response<Incoming>) -> Result<Out,
     if head.status != StatusCode::OK {
         return Err(not_grpc(head.status));
     }
-    let broken = |error| Status::unavailable(format!("response was interrupted: {error}"));
-    let body = Limited::new(body, MESSAGE_BYTES_MAX).collect().await.map_err(broken)?;
-    let status = body.trailers().and_then(Status::from_header_map);
-    match status {
-        Some(status) if status.code() == tonic::Code::Ok => message(body.to_bytes()),
-        Some(status) => Err(status),
-        None => Err(Status::unavailable("response ended without a status")),
+    Ok(body)
+}
+
+async fn read<Out: Message + Default>(mut body: ResponseBody) -> Result<Out, Status> {
+    let mut bytes: Vec<u8> = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| Status::unavailable(format!("response was interrupted: {error}")))?;
+        if let Some(data) = frame.data_ref() {
+            if bytes.len() + data.len() > MESSAGE_BYTES_MAX {
+                return Err(Status::unavailable(format!("response exceeds {MESSAGE_BYTES_MAX} bytes")));
+            }
+            bytes.extend_from_slice(data);
+        } else if let Some(trailers) = frame.trailers_ref() {
+            if trailers.get(&STATUS).is_some_and(|code| code == "0") {
+                return message(&bytes);
+            }
+            if let Some(status) = Status::from_header_map(trailers) {
+                return Err(status);
+            }
+        }
     }
+    Err(Status::unavailable("response ended without a status"))
 }
 
 /// Maps a proxy's HTTP status to a gRPC status.
@@ -159,7 +156,7 @@ fn not_grpc(status: StatusCode) -> Status {
     }
 }
 
-fn message<Out: Message + Default>(mut bytes: Bytes) -> Result<Out, Status> {
+fn message<Out: Message + Default>(mut bytes: &[u8]) -> Result<Out, Status> {
     let bad = |why: &str| Status::internal(format!("invalid response: {why}"));
     if bytes.len() < PREFIX_BYTES {
         return Err(bad("missing message"));
@@ -171,7 +168,7 @@ fn message<Out: Message + Default>(mut bytes: Bytes) -> Result<Out, Status> {
     if bytes.len() != length {
         return Err(bad("length does not match its prefix"));
     }
-    Out::decode(bytes.as_ref()).map_err(|error| bad(&error.to_string()))
+    Out::decode(bytes).map_err(|error| bad(&error.to_string()))
 }
 
 #[cfg(test)]
@@ -183,10 +180,10 @@ mod tests {
     fn a_message_is_read_as_it_was_framed_and_nothing_else_is() {
         let sent = CreateInstanceResponse { instance_id: "order-1".to_owned() };
         let bytes = framed(&sent);
-        assert_eq!(message::<CreateInstanceResponse>(bytes.clone()).expect("a message"), sent);
+        assert_eq!(message::<CreateInstanceResponse>(&bytes).expect("a message"), sent);
         let compressed = Bytes::from([&[1], &bytes[1..]].concat());
         for wrong in [Bytes::new(), bytes.slice(..3), bytes.slice(..8), compressed] {
-            let read = message::<CreateInstanceResponse>(wrong);
+            let read = message::<CreateInstanceResponse>(&wrong);
             assert_eq!(read.expect_err("no message").code(), tonic::Code::Internal);
         }
     }
