@@ -55,17 +55,26 @@ pub struct ActivityContext {
 
 impl ActivityContext {
     pub(crate) fn new(request: &pb::ActivityRequest) -> Self {
-        let instance = request.orchestration_instance.clone().unwrap_or_default();
-        let trace = request.parent_trace_context.as_ref().filter(|trace| !trace.trace_parent.is_empty());
+        Self::from_request(request.clone(), Resources::default())
+    }
+
+    pub(crate) fn from_request(request: pb::ActivityRequest, resources: Resources) -> Self {
+        let instance = request.orchestration_instance.unwrap_or_default();
+        let trace = request.parent_trace_context.filter(|trace| !trace.trace_parent.is_empty());
+        let (traceparent, tracestate) =
+            trace.map_or((None, None), |trace| (Some(trace.trace_parent), trace.trace_state));
+        // `collect` would sort them in a temporary vector.
+        let mut tags = BTreeMap::new();
+        tags.extend(request.tags);
         Self {
             instance_id: instance.instance_id,
             execution_id: instance.execution_id.unwrap_or_default(),
             task_id: request.task_id,
-            name: request.name.clone(),
-            tags: request.tags.iter().map(|(name, text)| (name.clone(), text.clone())).collect(),
-            traceparent: trace.map(|trace| trace.trace_parent.clone()),
-            tracestate: trace.and_then(|trace| trace.trace_state.clone()),
-            resources: Resources::default(),
+            name: request.name,
+            tags,
+            traceparent,
+            tracestate,
+            resources,
         }
     }
 

@@ -109,16 +109,15 @@ impl Observer {
         answer
     }
 
-    /// Measures an activity.
-    pub(crate) async fn activity<T, E>(
-        &self,
-        name: &str,
-        running: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
-        let begun = Instant::now();
-        let result = running.await;
-        self.tell(&WorkerEvent::ActivityDone { name, took: begun.elapsed(), failed: result.is_err() });
-        result
+    /// Starts timing an activity if a callback is set.
+    pub(crate) fn activity_started(&self, name: &str) -> Option<(String, Instant)> {
+        self.0.is_some().then(|| (name.to_owned(), Instant::now()))
+    }
+
+    pub(crate) fn activity_done(&self, started: Option<(String, Instant)>, failed: bool) {
+        if let Some((name, begun)) = started {
+            self.tell(&WorkerEvent::ActivityDone { name: &name, took: begun.elapsed(), failed });
+        }
     }
 
     /// Measures a batch.

@@ -147,6 +147,7 @@ impl<T, E> Call<T, E> {
     #[track_caller]
     fn change(&mut self, change: impl FnOnce(&mut Action)) {
         let mut turn = self.task.turn.borrow_mut();
+        turn.tag_calls();
         let Some(action) = turn.pending.get_mut(&self.task.id) else {
             assert!(self.has_no_action, "say how a call is made where it is made, not in a later turn");
             return;

@@ -34,18 +34,17 @@ impl Context {
     #[track_caller]
     pub fn call<A: Activity>(&self, activity: A, input: impl Given<A::Input>) -> Call<A::Output, A::Error> {
         let mut turn = self.turn.borrow_mut();
-        let tags = turn.tags(activity.name());
         let parent_trace_context = turn.identity.trace.clone();
         let id = match input.write() {
             Err(error) => turn.schedule_failed(error.into()),
             Ok(input) => turn.schedule(Action::ScheduleTask(pb::ScheduleTaskAction {
                 name: activity.name().to_owned(),
                 input: Some(input),
-                tags,
                 parent_trace_context,
                 ..Default::default()
             })),
         };
+        turn.count_call(id, activity.name());
         drop(turn);
         Call::new(Rc::clone(&self.turn), id)
     }

@@ -164,6 +164,9 @@ impl<'a> Replay<'a> {
 
     /// Replays committed events with logging suppressed.
     fn feed_past(&mut self, past: Vec<pb::HistoryEvent>) {
+        if past.is_empty() {
+            return;
+        }
         let _silence = tracing::dispatcher::set_default(&SILENCE);
         past.into_iter().for_each(|event| self.see(event));
     }
@@ -388,6 +391,7 @@ impl<'a> Replay<'a> {
     /// What the code has asked for in this turn, or how it has ended.
     fn asked(&mut self) -> (Vec<pb::OrchestratorAction>, Option<String>) {
         let mut turn = self.turn.borrow_mut();
+        turn.tag_calls();
         let mut pending = std::mem::take(&mut turn.pending);
         if let Some(outcome) = self.outcome.take() {
             // Timers would fire after the end. Non-deterministic code would repeat steps that the history has

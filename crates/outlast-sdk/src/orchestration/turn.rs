@@ -3,7 +3,7 @@
 //! Invariant: a waker is never woken or dropped while this state is borrowed, because both can run user code
 //! that borrows it again.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::Location;
 use std::task::Waker;
 
@@ -84,6 +84,8 @@ pub(crate) struct Turn {
     requests: BTreeMap<String, i32>,
     /// How often each activity was called.
     calls: BTreeMap<String, u32>,
+    /// Activity calls that still lack [`TAG_BEGUN`], in order: the task's id and its count in `calls`.
+    untagged: Vec<(i32, u32)>,
     /// Tasks of a policy that were asked for without [`TAG_BEGUN`]: their next attempts are to have the same key.
     pub(super) without_begun: BTreeSet<i32>,
     pub(crate) sections: Sections,
@@ -118,14 +120,27 @@ impl Turn {
         id
     }
 
-    /// The tags of a call: what its idempotency key is made of. Not the execution's id, which a rewind changes, nor the
-    /// step's number, which changes where a patch puts steps before it.
-    pub(super) fn tags(&mut self, activity: &str) -> HashMap<String, String> {
-        let count = self.calls.entry(activity.to_owned()).or_default();
-        *count += 1;
-        let begun =
-            self.identity.begun.as_ref().map(|at| at.seconds * 1_000_000 + i64::from(at.nanos / 1_000));
-        begun.map(|begun| (TAG_BEGUN.to_owned(), format!("{begun}.{count}"))).into_iter().collect()
+    /// Numbers a call among those of its activity. The tag is built later, because a replayed call needs none.
+    pub(super) fn count_call(&mut self, id: i32, activity: &str) {
+        let count = match self.calls.get_mut(activity) {
+            Some(count) => {
+                *count += 1;
+                *count
+            }
+            None => *self.calls.entry(activity.to_owned()).or_insert(1),
+        };
+        self.untagged.push((id, count));
+    }
+
+    /// Tags pending calls with what their idempotency key is made of. That is not the execution's id, which a rewind
+    /// changes, nor the step's number, which changes when a patch adds earlier steps.
+    pub(super) fn tag_calls(&mut self) {
+        let begun = self.identity.begun.map(|at| at.seconds * 1_000_000 + i64::from(at.nanos / 1_000));
+        for (id, count) in self.untagged.drain(..) {
+            if let (Some(begun), Some(Action::ScheduleTask(task))) = (begun, self.pending.get_mut(&id)) {
+                task.tags.insert(TAG_BEGUN.to_owned(), format!("{begun}.{count}"));
+            }
+        }
     }
 
     /// A task that had its result before it was scheduled, because it cannot be asked for.

@@ -4,9 +4,12 @@
 //! response is dropped, because the turn is redelivered. An activity's result is still sent, because its side
 //! effects have happened and its token remains valid.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use outlast_proto::{Keep, durable_task as pb};
 use tokio::sync::{mpsc, watch};
 use tonic::{Code, Status};
@@ -126,7 +129,6 @@ async fn fetch_history(
 }
 
 async fn call_with_turn(shared: &Shared, answer: pb::OrchestratorResponse, mut gone: watch::Receiver<()>) {
-    let token = answer.completion_token.clone();
     let answer = Answer::Turn(answer);
     let sent = tokio::select! {
         biased;
@@ -134,8 +136,9 @@ async fn call_with_turn(shared: &Shared, answer: pb::OrchestratorResponse, mut g
         // The sender sends nothing, so this is the end of the stream.
         _ = gone.changed() => return,
     };
-    if let Err(status) = sent {
-        Box::pin(turn_refused(shared, token, status)).await;
+    let Err(status) = sent else { return };
+    if let Answer::Turn(pb::OrchestratorResponse { completion_token, .. }) = answer {
+        Box::pin(turn_refused(shared, completion_token, status)).await;
     }
 }
 
@@ -177,8 +180,10 @@ pub(super) fn activity(
     (in_hand, way): (InHand, &Way),
 ) {
     let (shared, way) = (Arc::clone(shared), way.clone());
+    let input = request.input.take();
+    let context = ActivityContext::from_request(request, shared.registry.resources.clone());
     tokio::spawn(async move {
-        let permit = Arc::clone(&shared.activities).acquire_owned().await;
+        let permit = shared.activities.acquire().await;
         // The server redelivers it. Starting it anyway would grow the backlog with each lost stream.
         match &way {
             Way::Calls(stream) if stream.has_changed().is_err() => {
@@ -187,15 +192,24 @@ pub(super) fn activity(
             Way::Stream(outbox, _) if outbox.has_ended() => return,
             Way::Calls(_) | Way::Stream(..) => {}
         }
-        let (context, input) = (ActivityContext::new(&request), request.input.take());
-        let observer = &shared.registry.observer;
-        let result = tokio::select! {
-            biased;
-            () = shared.dropped() => return,
-            result = observer.activity(&request.name, run_activity(&shared, context, input)) => result,
+        let task = (context.instance_id.clone(), context.task_id);
+        let started = shared.registry.observer.activity_started(&context.name);
+        if shared.is_dropped() {
+            return;
+        }
+        let mut running = start_activity(&shared, context, input);
+        // An activity that finishes in its first poll need not subscribe to the worker's end.
+        let result = match poll_fn(|poller| Poll::Ready(running.poll_unpin(poller))).await {
+            Poll::Ready(result) => result,
+            Poll::Pending => tokio::select! {
+                biased;
+                () = Box::pin(shared.dropped()) => return,
+                result = &mut running => result,
+            },
         };
-        drop(permit);
-        let answered = Answered::Activity(response(request, token, result), in_hand);
+        drop((running, permit));
+        shared.registry.observer.activity_done(started, result.is_err());
+        let answered = Answered::Activity(response(task, token, result), in_hand);
         let left = match way {
             Way::Stream(outbox, _) => outbox.put(answered).err().map(|unsent| match *unsent {
                 Unsent::TooLarge(answered) | Unsent::Late(answered) => answered,
@@ -210,21 +224,23 @@ pub(super) fn activity(
     });
 }
 
-async fn run_activity(
-    shared: &Shared,
-    context: ActivityContext,
-    input: Option<String>,
-) -> Result<String, Failure> {
-    let Some(function) = shared.registry.activities.get(&context.name) else {
-        let message = format!("no activity '{}' is registered with this worker", context.name);
-        return Err(Failure::new("ActivityTaskNotFound", message));
+fn start_activity(shared: &Shared, context: ActivityContext, input: Option<String>) -> Guarded<'static, String> {
+    let started = match shared.registry.activities.get(&context.name) {
+        Some(function) => std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| function(context, input)))
+            .map_err(|panic| Failure::from_panic(panic.as_ref())),
+        None => {
+            let message = format!("no activity '{}' is registered with this worker", context.name);
+            Err(Failure::new("ActivityTaskNotFound", message))
+        }
     };
-    let started = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| function(context, input)));
-    Guarded(started.map_err(|panic| Failure::from_panic(panic.as_ref()))?).await
+    match started {
+        Ok(running) => Guarded(running),
+        Err(failure) => Guarded(Box::pin(std::future::ready(Err(failure)))),
+    }
 }
 
 fn response(
-    request: pb::ActivityRequest,
+    (instance_id, task_id): (String, i32),
     completion_token: String,
     result: Result<String, Failure>,
 ) -> pb::ActivityResponse {
@@ -233,8 +249,8 @@ fn response(
         Err(failure) => (None, Some(failure.into_wire())),
     };
     pb::ActivityResponse {
-        instance_id: request.orchestration_instance.map(|instance| instance.instance_id).unwrap_or_default(),
-        task_id: request.task_id,
+        instance_id,
+        task_id,
         result,
         failure_details: failure,
         completion_token,

@@ -4,7 +4,7 @@
 //! thread. Only what waits is spawned: activities and the sending of answers. Not here: what becomes of
 //! an item (`perform`).
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use outlast_proto::durable_task as pb;
@@ -34,6 +34,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(super) fn is_dropped(&self) -> bool {
+        self.stopping.has_changed().is_err()
+    }
+
     /// Waits until the worker is dropped. Being told to stop is not that.
     pub(super) async fn dropped(&self) {
         let _ = self.stopping.clone().wait_for(|_| false).await;
@@ -118,10 +122,11 @@ impl Session<'_> {
         let (_stream_lives, stream_gone) = watch::channel(());
         let way = items.way(stream_gone);
         let mut silence = Silence::new(self.shared.limits.silence_max);
+        let mut stop = pin!(told_to(stopping));
         let ended = loop {
             tokio::select! {
                 biased;
-                () = told_to(stopping) => break self.drain(&mut items, &mut silence).await,
+                () = &mut stop => break self.drain(&mut items, &mut silence).await,
                 came = self.next(&mut items) => match came {
                     Ok(Some(came)) => {
                         silence.broken();
