@@ -3,6 +3,8 @@
 //! It stands in `OrchestratorRequest.properties`, the published protocol's room for such things, and only
 //! workers are told that have said `FromWorker.keeps`. Not here: when a server counts on a worker, and what
 //! that keeps.
+//!
+//! A short history uses [`Keep::SHORT_FIELD`] instead, because the property costs about as much as its replay.
 
 use prost_types::{Timestamp, Value, value};
 
@@ -14,7 +16,7 @@ const NAME: &str = "outlast.keep";
 /// What becomes of the code, and what there was of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
-    /// The whole past is there, and long: better to keep the code for the next turn.
+    /// The whole past is there: keep the code for the next turn.
     FromNow,
     /// No past is there: the code goes on that was kept after the turn whose `OrchestratorStarted` has this
     /// time. A worker that has no such code answers with `requiresHistory`.
@@ -22,6 +24,24 @@ pub enum Keep {
 }
 
 impl Keep {
+    /// Stream metadata, with the value `v1`, by which a worker also offers to keep short histories.
+    pub const SHORT_HEADER: &str = "outlast-keep-short";
+    /// The extension field of `OrchestratorRequest` that is sent to such a worker.
+    pub const SHORT_FIELD: u32 = 1000;
+
+    /// The value of [`Self::SHORT_FIELD`]. [`Self::FromNow`] has a number of nanoseconds that no time has.
+    pub fn into_short(self) -> Timestamp {
+        match self {
+            Self::FromNow => Timestamp { seconds: 0, nanos: i32::MAX },
+            Self::Since(turn) => turn,
+        }
+    }
+
+    /// The inverse of [`Self::into_short`].
+    pub fn from_short(value: Timestamp) -> Self {
+        if value == Self::FromNow.into_short() { Self::FromNow } else { Self::Since(value) }
+    }
+
     /// As the property of a request that has nothing else.
     pub fn into_request(self) -> OrchestratorRequest {
         let kind = match self {

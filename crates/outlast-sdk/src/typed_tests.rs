@@ -285,7 +285,6 @@ async fn whoever_observes_a_worker_is_told_of_turns_activities_and_batches() {
     registry
         .turn(pb::OrchestratorRequest { instance_id: "i".to_owned(), ..Default::default() }, String::new());
     registry.batch(batch(None, &[("add", "5"), ("add", "6")])).await;
-    let failing = std::future::ready(Err::<(), _>(Failure::new("Busy", "")));
-    registry.observer.activity("charge", failing).await.unwrap_err();
+    registry.observer.activity_done(registry.observer.activity_started("charge"), true);
     assert_eq!(*told.lock().unwrap(), ["turn i 0 1", "batch shelf 2", "activity charge true"]);
 }

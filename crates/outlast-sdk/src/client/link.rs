@@ -89,8 +89,11 @@ impl Link {
         self.stub.clone()
     }
 
-    pub(crate) fn transport(&self) -> Transport {
-        self.transport.clone()
+    /// A client for calls that bring their own codec.
+    pub(crate) fn grpc(&self) -> tonic::client::Grpc<Transport> {
+        tonic::client::Grpc::new(self.transport.clone())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Builds a request with the task hub's metadata.

@@ -28,7 +28,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Maximum connections on which to try an unprocessed request. A proxy may close one every thousand calls of
 /// a burst.
 const SENDINGS_MAX: u32 = 16;
-pub(super) const AGENT: HeaderValue = HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
+pub(super) const AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("outlast-sdk-rust/", env!("CARGO_PKG_VERSION")));
 
 /// Request extension: deadline for the response headers.
 #[derive(Debug, Clone, Copy)]

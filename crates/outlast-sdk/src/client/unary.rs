@@ -67,8 +67,10 @@ impl Link {
             }
             request
         };
-        let sent = pin!(async { let body = body_of(self.transport.send(request, framed(message)).await?)?;
- read(body).await });
+        let sent = pin!(async {
+            let body = body_of(self.transport.send(request, framed(message)).await?)?;
+            read(body).await
+        });
         let late = |_| Status::deadline_exceeded(format!("no response within {deadline:?}"));
         tokio::time::timeout(deadline, sent).await.map_err(late)?
     }
@@ -123,7 +125,8 @@ fn body_of(answer: Response<ResponseBody>) -> Result<ResponseBody, Status> {
 async fn read<Out: Message + Default>(mut body: ResponseBody) -> Result<Out, Status> {
     let mut bytes: Vec<u8> = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Status::unavailable(format!("response was interrupted: {error}")))?;
+        let frame =
+            frame.map_err(|error| Status::unavailable(format!("response was interrupted: {error}")))?;
         if let Some(data) = frame.data_ref() {
             if bytes.len() + data.len() > MESSAGE_BYTES_MAX {
                 return Err(Status::unavailable(format!("response exceeds {MESSAGE_BYTES_MAX} bytes")));

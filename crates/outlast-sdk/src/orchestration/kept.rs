@@ -1,10 +1,11 @@
-//! Sticky execution: caches running orchestrations between turns to avoid replaying long histories.
+//! Sticky execution: caches running orchestrations between turns to avoid replaying their histories.
 //!
 //! The server omits the history and names the preceding turn. A cached execution continues only if that was
 //! its last turn; otherwise the worker fetches the history. Lost responses and turns run by other workers are
 //! therefore safe. `worker::keeper` owns the thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use outlast_proto::{Keep, durable_task as pb};
@@ -12,36 +13,39 @@ use outlast_proto::{Keep, durable_task as pb};
 use super::replay::Replay;
 use super::{Function, nowhere};
 
-/// How long an idle execution stays cached.
-pub(crate) const KEPT_FOR: Duration = Duration::from_secs(120);
-/// Cache capacity. The least recently used execution is evicted.
-const KEPT_MAX: usize = 1_000;
+// Lifetimes, and the capacity for short histories, exceed what the server relies on, so that misses are rare.
+const LONG_KEPT_FOR: Duration = Duration::from_secs(120);
+const LONG_KEPT_MAX: usize = 1_000;
+const SHORT_KEPT_FOR: Duration = Duration::from_secs(10);
+const SHORT_KEPT_MAX: usize = 5_000;
 
-/// The cache of running executions.
+/// The cache of running executions. Short histories have their own pool, so that they cannot evict long ones.
 pub(crate) struct KeptCode<'a> {
     functions: &'a BTreeMap<String, Function>,
-    /// By instance, with the time of the last turn.
-    kept: BTreeMap<String, (Replay<'a>, Instant)>,
+    short: Pool<'a>,
+    long: Pool<'a>,
 }
 
 impl<'a> KeptCode<'a> {
     pub(crate) fn new(functions: &'a BTreeMap<String, Function>) -> Self {
-        Self { functions, kept: BTreeMap::new() }
+        Self { functions, short: Pool::default(), long: Pool::default() }
     }
 
-    /// Runs a turn, and caches the execution unless it finished.
+    /// Runs a turn, and caches the execution unless it finished. `short` is set for a short history, which is not
+    /// cached while it waits only for timers and external events.
     pub(crate) fn turn(
         &mut self,
         request: pb::OrchestratorRequest,
+        short: Option<Keep>,
         completion_token: String,
     ) -> pb::OrchestratorResponse {
         let _nowhere = nowhere::enter();
-        let kept = self.kept.remove(&request.instance_id).map(|(code, _)| code);
-        let code = match Keep::of(&request) {
+        let kept = self.short.take(&request.instance_id).or_else(|| self.long.take(&request.instance_id));
+        let code = match short.or_else(|| Keep::of(&request)) {
             Some(Keep::Since(turn)) => kept.filter(|code| code.is_at(request.execution_id.as_deref(), &turn)),
-            Some(Keep::FromNow) | None => Some(Replay::new(self.functions, &request)),
+            Some(Keep::FromNow) | None => Some(Box::new(Replay::new(self.functions, &request))),
         };
-        let Some(code) = code else {
+        let Some(mut code) = code else {
             let instance_id = request.instance_id;
             return pb::OrchestratorResponse {
                 instance_id,
@@ -50,30 +54,70 @@ impl<'a> KeptCode<'a> {
                 ..Default::default()
             };
         };
-        let (answer, code) = code.turn(request, completion_token);
-        if let Some(code) = code {
-            self.keep(answer.instance_id.clone(), code);
+        let (answer, is_running) = code.turn(request, completion_token);
+        match is_running.then_some(code) {
+            Some(code) if short.is_none() => {
+                self.long.put(&answer.instance_id, code, LONG_KEPT_FOR, LONG_KEPT_MAX)
+            }
+            Some(code) if code.expects_result() => {
+                self.short.put(&answer.instance_id, code, SHORT_KEPT_FOR, SHORT_KEPT_MAX);
+            }
+            Some(_) | None => {}
         }
         answer
     }
 
-    fn keep(&mut self, instance: String, code: Replay<'a>) {
-        // A worker that is busy never clears.
-        let now = Instant::now();
-        self.kept.retain(|_, (_, since)| now.duration_since(*since) < KEPT_FOR);
-        if self.kept.len() >= KEPT_MAX {
-            let longest = self.kept.iter().min_by_key(|(_, (_, since))| *since);
-            if let Some(longest) = longest.map(|(instance, _)| instance.clone()) {
-                self.kept.remove(&longest);
-            }
-        }
-        self.kept.insert(instance, (code, now));
+    /// Drops expired executions. Returns whether any remain.
+    pub(crate) fn expire(&mut self, now: Instant) -> bool {
+        let _nowhere = nowhere::enter();
+        self.short.expire(now);
+        self.long.expire(now);
+        !(self.short.order.is_empty() && self.long.order.is_empty())
     }
 
-    /// Drops all code: there was no turn for [`KEPT_FOR`], or there will be none.
     pub(crate) fn clear(&mut self) {
-        let _nowhere = nowhere::enter();
-        self.kept.clear();
+        self.expire(Instant::now() + LONG_KEPT_FOR);
+    }
+}
+
+/// Executions by instance id, with least-recently-used eviction.
+#[derive(Default)]
+struct Pool<'a> {
+    /// Each with its key in `order`.
+    executions: HashMap<Rc<str>, (u64, Box<Replay<'a>>)>,
+    /// Instance ids and expiry times, oldest first.
+    order: BTreeMap<u64, (Rc<str>, Instant)>,
+    last: u64,
+}
+
+impl<'a> Pool<'a> {
+    fn take(&mut self, instance: &str) -> Option<Box<Replay<'a>>> {
+        let (place, code) = self.executions.remove(instance)?;
+        self.order.remove(&place);
+        Some(code)
+    }
+
+    /// The instance must not be in the pool.
+    fn put(&mut self, instance: &str, code: Box<Replay<'a>>, lifetime: Duration, capacity: usize) {
+        if self.order.len() >= capacity {
+            self.evict();
+        }
+        self.last += 1;
+        let instance = Rc::<str>::from(instance);
+        self.order.insert(self.last, (Rc::clone(&instance), Instant::now() + lifetime));
+        self.executions.insert(instance, (self.last, code));
+    }
+
+    fn evict(&mut self) {
+        if let Some((_, (instance, _))) = self.order.pop_first() {
+            self.executions.remove(&instance);
+        }
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while self.order.first_key_value().is_some_and(|(_, (_, expiry))| *expiry <= now) {
+            self.evict();
+        }
     }
 }
 
@@ -114,7 +158,7 @@ mod tests {
             Ok(one + two)
         });
         let mut code = KeptCode::new(&functions);
-        let mut run = |request| code.turn(request, "token".into());
+        let mut run = |request| code.turn(request, None, "token".into());
         assert_eq!(run(turn(1, Keep::FromNow, vec![begun()])).actions.len(), 1);
         let second = || turn(2, Keep::Since(at(1)), vec![completed(1, "10")]);
         let answer = run(second());
@@ -132,15 +176,53 @@ mod tests {
         let functions =
             functions(async |ctx, input| if input == 7 { call::<u32>(&ctx, "one", 1).await } else { Ok(1) });
         let mut code = KeptCode::new(&functions);
-        for number in 0..=KEPT_MAX {
+        for number in 0..=LONG_KEPT_MAX {
             let request = turn(1, Keep::FromNow, vec![begun()]);
-            code.turn(pb::OrchestratorRequest { instance_id: number.to_string(), ..request }, String::new());
+            code.turn(
+                pb::OrchestratorRequest { instance_id: number.to_string(), ..request },
+                None,
+                String::new(),
+            );
         }
-        assert_eq!((code.kept.len(), code.kept.contains_key("0")), (KEPT_MAX, false));
+        assert_eq!(
+            (code.long.executions.len(), code.long.executions.contains_key("0")),
+            (LONG_KEPT_MAX, false)
+        );
         let last = turn(2, Keep::Since(at(1)), vec![completed(1, "10")]);
-        let answer = code.turn(pb::OrchestratorRequest { instance_id: "1".into(), ..last }, String::new());
-        assert!(!answer.requires_history && !code.kept.contains_key("1"));
+        let answer =
+            code.turn(pb::OrchestratorRequest { instance_id: "1".into(), ..last }, None, String::new());
+        assert!(!answer.requires_history && !code.long.executions.contains_key("1"));
         code.clear();
-        assert!(code.kept.is_empty());
+        assert!(code.long.executions.is_empty());
+    }
+
+    #[test]
+    fn a_short_history_is_cached_only_while_a_call_is_open() {
+        let functions = functions(async |ctx, input| {
+            call::<u32>(&ctx, "one", input).await?;
+            ctx.timer(Duration::from_secs(60)).await;
+            Ok(1)
+        });
+        let mut code = KeptCode::new(&functions);
+        code.turn(turn(1, Keep::FromNow, vec![begun()]), Some(Keep::FromNow), String::new());
+        assert_eq!(code.short.executions.len(), 1);
+        let since = Keep::Since(at(1));
+        let answer = code.turn(turn(2, since, vec![completed(1, "10")]), Some(since), String::new());
+        assert_eq!((answer.actions[0].id, code.short.executions.len()), (2, 0));
+    }
+
+    #[test]
+    fn short_histories_are_bounded_expire_first_and_evict_no_long_one() {
+        let functions = functions(async |ctx, input| call::<u32>(&ctx, "one", input).await);
+        let mut code = KeptCode::new(&functions);
+        let first = turn(1, Keep::FromNow, vec![begun()]);
+        code.turn(first.clone(), None, String::new());
+        for number in 0..=SHORT_KEPT_MAX {
+            let request = pb::OrchestratorRequest { instance_id: number.to_string(), ..first.clone() };
+            code.turn(request, Some(Keep::FromNow), String::new());
+        }
+        assert_eq!((code.short.executions.len(), code.long.executions.len()), (SHORT_KEPT_MAX, 1));
+        assert!(code.expire(Instant::now() + SHORT_KEPT_FOR));
+        assert_eq!((code.short.executions.len(), code.long.executions.len()), (0, 1));
     }
 }

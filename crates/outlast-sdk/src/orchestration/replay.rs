@@ -41,7 +41,7 @@ pub(crate) fn run(
     completion_token: String,
 ) -> pb::OrchestratorResponse {
     let _nowhere = nowhere::enter();
-    let (answer, _code) = Replay::new(functions, &request).turn(request, completion_token);
+    let (answer, _is_running) = Replay::new(functions, &request).turn(request, completion_token);
     answer
 }
 
@@ -115,12 +115,12 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Runs a turn, and returns the execution for reuse unless it finished.
+    /// Runs a turn, and returns whether the execution is still running.
     pub(super) fn turn(
-        mut self,
+        &mut self,
         request: pb::OrchestratorRequest,
         completion_token: String,
-    ) -> (pb::OrchestratorResponse, Option<Self>) {
+    ) -> (pb::OrchestratorResponse, bool) {
         let _span = self.span(&request).entered();
         self.feed(request.past_events, request.new_events);
         let goes_on = self.outcome.is_none();
@@ -133,7 +133,7 @@ impl<'a> Replay<'a> {
             orchestration_trace_context: request.orchestration_trace_context,
             ..Default::default()
         };
-        (answer, goes_on.then_some(self))
+        (answer, goes_on)
     }
 
     /// What the log lines of a turn carry. Code that was kept knows its name; other code is about to learn it.
@@ -152,6 +152,11 @@ impl<'a> Replay<'a> {
     pub(super) fn is_at(&self, execution: Option<&str>, turn: &Timestamp) -> bool {
         let ours = self.turn.borrow();
         ours.now == *turn && execution == Some(&ours.identity.execution)
+    }
+
+    /// `false` if only a timer or an external event can start the next turn.
+    pub(super) fn expects_result(&self) -> bool {
+        self.turn.borrow().expects_result()
     }
 
     fn feed(&mut self, mut past: Vec<pb::HistoryEvent>, new: Vec<pb::HistoryEvent>) {
@@ -223,15 +228,15 @@ impl<'a> Replay<'a> {
                 self.turn.borrow_mut().now = event.timestamp.unwrap_or_default();
             }
             Some(Event::ExecutionStarted(started)) => self.start(*started, event.timestamp),
-            Some(Event::TaskCompleted(done)) => self.resolve(done.task_scheduled_id, Ok(done.result)),
+            Some(Event::TaskCompleted(done)) => self.resolve_call(done.task_scheduled_id, Ok(done.result)),
             Some(Event::TaskFailed(failed)) => {
-                self.resolve(failed.task_scheduled_id, Err(Failure::from_wire(failed.failure_details)));
+                self.resolve_call(failed.task_scheduled_id, Err(Failure::from_wire(failed.failure_details)));
             }
             Some(Event::SubOrchestrationInstanceCompleted(done)) => {
-                self.resolve(done.task_scheduled_id, Ok(done.result));
+                self.resolve_call(done.task_scheduled_id, Ok(done.result));
             }
             Some(Event::SubOrchestrationInstanceFailed(failed)) => {
-                self.resolve(failed.task_scheduled_id, Err(Failure::from_wire(failed.failure_details)));
+                self.resolve_call(failed.task_scheduled_id, Err(Failure::from_wire(failed.failure_details)));
             }
             Some(Event::TimerFired(fired)) => self.resolve(fired.timer_id, Ok(None)),
             Some(Event::EventRaised(ref raised)) if patches::is_mark(&raised.name) => {}
@@ -295,6 +300,13 @@ impl<'a> Replay<'a> {
         }
         self.woken.0.store(true, Ordering::Release);
         self.poll();
+    }
+
+    fn resolve_call(&mut self, id: i32, result: Result<Option<String>, Failure>) {
+        let mut turn = self.turn.borrow_mut();
+        turn.open_calls = turn.open_calls.saturating_sub(1);
+        drop(turn);
+        self.resolve(id, result);
     }
 
     fn resolve(&mut self, id: i32, result: Result<Option<String>, Failure>) {

@@ -134,7 +134,7 @@ impl Script {
         let response = replay::run(self.functions, request, "token".into());
         assert_eq!(response.completion_token, "token");
         let _silence = tracing::dispatcher::set_default(&tracing::Dispatch::none());
-        let kept = self.kept.turn(short, "token".into());
+        let kept = self.kept.turn(short, None, "token".into());
         // There is none after a deployment.
         assert!(kept.requires_history || kept == response, "code that was kept wants {kept:?}");
         self.past.extend(new);

@@ -82,6 +82,8 @@ pub(crate) struct Turn {
     places: Vec<&'static Location<'static>>,
     /// Which task waits for the answer to an entity, by the request's id.
     requests: BTreeMap<String, i32>,
+    /// Activities and sub-orchestrations whose result has not arrived.
+    pub(super) open_calls: usize,
     /// How often each activity was called.
     calls: BTreeMap<String, u32>,
     /// Activity calls that still lack [`TAG_BEGUN`], in order: the task's id and its count in `calls`.
@@ -116,6 +118,8 @@ impl Turn {
     /// The same for an action that was asked for at another place of the code.
     pub(crate) fn schedule_at(&mut self, action: Action, place: &'static Location<'static>) -> i32 {
         let id = self.add(Slot::Open(None), place);
+        self.open_calls +=
+            usize::from(matches!(action, Action::ScheduleTask(_) | Action::CreateSubOrchestration(_)));
         self.pending.insert(id, action);
         id
     }
@@ -294,8 +298,13 @@ impl Turn {
         self.waiters.remove(&waiter).map(|(_, waker)| waker)
     }
 
+    /// Whether an activity, sub-orchestration or entity has yet to respond.
+    pub(super) fn expects_result(&self) -> bool {
+        self.open_calls > 0 || !self.requests.is_empty()
+    }
+
     /// Whether any task or event is being waited for; if not, the code waits for something foreign.
     pub(crate) fn is_awaited(&self) -> bool {
-        !self.waiters.is_empty() || self.slots.iter().any(|slot| matches!(slot, Slot::Open(Some(_))))
+        !self.waiters.is_empty() || self.slots.iter().rev().any(|slot| matches!(slot, Slot::Open(Some(_))))
     }
 }

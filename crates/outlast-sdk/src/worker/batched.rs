@@ -9,15 +9,18 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use outlast_proto::durable_task as pb;
-use outlast_proto::worker::worker_stream_client::WorkerStreamClient;
+use http::uri::PathAndQuery;
 use outlast_proto::worker::{FromWorker, ToWorker};
+use outlast_proto::{Keep, durable_task as pb};
 use prost::Message as _;
 use tokio_stream::Stream;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status, Streaming};
 
+use super::Sticky;
+use super::decode::{self, Delivery, StreamCodec};
 use super::perform::InHand;
-use crate::client::{Link, MESSAGE_BYTES_MAX};
+use crate::client::Link;
 
 /// Answers in one message.
 const ANSWERS_MAX: usize = 1_024;
@@ -109,22 +112,24 @@ impl Outbox {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a response, or returns it if the stream cannot carry it.
+    /// Queues a response for the next [`Self::flush`], or returns it if the stream cannot carry it.
     pub(super) fn put(&self, answer: Answered) -> Result<(), Box<Unsent>> {
         let bytes = answer.bytes();
-        let waker = {
-            let mut inside = self.lock();
-            if inside.stage == Stage::Ended {
-                return Err(Box::new(Unsent::Late(answer)));
-            }
-            if bytes > ANSWERS_BYTES_MAX {
-                return Err(Box::new(Unsent::TooLarge(answer)));
-            }
-            inside.waiting.push_back((bytes, answer));
-            inside.waker.take()
-        };
-        waker.into_iter().for_each(Waker::wake);
+        let mut inside = self.lock();
+        if inside.stage == Stage::Ended {
+            return Err(Box::new(Unsent::Late(answer)));
+        }
+        if bytes > ANSWERS_BYTES_MAX {
+            return Err(Box::new(Unsent::TooLarge(answer)));
+        }
+        inside.waiting.push_back((bytes, answer));
         Ok(())
+    }
+
+    /// Wakes the connection to send the queued responses.
+    pub(super) fn flush(&self) {
+        let waker = self.lock().waker.take();
+        waker.into_iter().for_each(Waker::wake);
     }
 
     /// Whether its stream has ended.
@@ -237,7 +242,7 @@ impl Inside {
 
 /// The outgoing message stream.
 struct Saying {
-    opening: Option<pb::GetWorkItemsRequest>,
+    opening: Option<FromWorker>,
     outbox: Outbox,
 }
 
@@ -246,11 +251,7 @@ impl Stream for Saying {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<FromWorker>> {
         if let Some(opening) = self.opening.take() {
-            return Poll::Ready(Some(FromWorker {
-                opening: Some(opening),
-                keeps: true,
-                ..FromWorker::default()
-            }));
+            return Poll::Ready(Some(opening));
         }
         let mut inside = self.outbox.lock();
         if inside.stage == Stage::Ended {
@@ -266,32 +267,40 @@ impl Stream for Saying {
 
 /// An open stream.
 pub(super) struct Batched {
-    incoming: Streaming<ToWorker>,
+    incoming: Streaming<(Vec<Delivery>, ToWorker)>,
     pub(super) outbox: Outbox,
+    _guard: EndOnDrop,
 }
 
 impl Batched {
     /// Opens it. UNIMPLEMENTED: the server does not have it.
-    pub(super) async fn open(link: &Link, opening: pb::GetWorkItemsRequest) -> Result<Self, Status> {
+    pub(super) async fn open(
+        link: &Link,
+        opening: pb::GetWorkItemsRequest,
+        sticky: Sticky,
+    ) -> Result<Self, Status> {
         let outbox = Outbox::default();
-        let saying = Saying { opening: Some(opening), outbox: outbox.clone() };
-        let stub = WorkerStreamClient::new(link.transport())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let incoming = { stub }.work(link.opening(saying)).await?.into_inner();
-        Ok(Self { incoming, outbox })
+        let guard = EndOnDrop(outbox.clone());
+        let opening =
+            FromWorker { opening: Some(opening), keeps: sticky == Sticky::On, ..FromWorker::default() };
+        let mut request = link.opening(Saying { opening: Some(opening), outbox: outbox.clone() });
+        request.metadata_mut().insert(Keep::SHORT_HEADER, AsciiMetadataValue::from_static("v1"));
+        let path = PathAndQuery::from_static("/outlast.v1.WorkerStream/Work");
+        let incoming =
+            link.grpc().streaming(request, path, StreamCodec::new(decode::list)).await?.into_inner();
+        Ok(Self { incoming, outbox, _guard: guard })
     }
 
     /// Returns the next work items and rejected responses, or `None` when the stream ends.
-    pub(super) async fn next(&mut self) -> Result<Option<(Vec<pb::WorkItem>, Vec<Refused>)>, Status> {
-        let Some(message) = self.incoming.message().await? else { return Ok(None) };
+    pub(super) async fn next(&mut self) -> Result<Option<(Vec<Delivery>, Vec<Refused>)>, Status> {
+        let Some((deliveries, message)) = self.incoming.message().await? else { return Ok(None) };
         let refused = message.refused.into_iter().map(|refusal| {
             let status = Status::new(Code::from_i32(refusal.code), refusal.message);
             self.outbox.refused(refusal.completion_token, status)
         });
         let refused = refused.collect();
         self.outbox.settled(message.settled);
-        Ok(Some((message.items, refused)))
+        Ok(Some((deliveries, refused)))
     }
 
     /// Closes the stream and returns unacknowledged activity results.
@@ -300,10 +309,12 @@ impl Batched {
     }
 }
 
-/// A worker that is dropped does not get to end it, and the connection would keep it open.
-impl Drop for Batched {
+/// Ends the request if the worker is dropped or gives up on opening. The connection would keep it open.
+struct EndOnDrop(Outbox);
+
+impl Drop for EndOnDrop {
     fn drop(&mut self) {
-        self.outbox.end();
+        self.0.end();
     }
 }
 

@@ -1,68 +1,82 @@
 //! The thread that runs cached (sticky) orchestrations.
 //!
 //! Orchestration futures need not be `Send`, so they stay on one thread. Each stream has its own, because the
-//! server relies on the cache only while that stream lasts. The thread starts at the first turn worth
-//! caching, so most workers have none. The cache is `orchestration::kept`.
+//! server relies on the cache only while that stream lasts. The thread starts at the first sticky turn. All
+//! sticky turns of a message cross to it together, and so do their responses, so a turn costs no wake-up of its
+//! own. The cache is `orchestration::kept`.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use outlast_proto::durable_task as pb;
+use outlast_proto::{Keep, durable_task as pb};
 use tokio::runtime::Handle;
 
 use super::batched::{Answered, Outbox};
 use super::perform::{self, InHand};
 use super::session::Shared;
-use crate::orchestration::kept::{KEPT_FOR, KeptCode};
+use crate::orchestration::kept::KeptCode;
 
-/// Queue capacity. When it is full, a turn runs on the calling task with a full replay.
+/// Queue capacity in messages. When it is full, a turn runs on the calling task with a full replay.
 const WAITING_MAX: usize = 1_000;
+/// How often an idle thread drops expired executions.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A turn whose code is kept, or was.
 pub(super) struct Turn {
     pub(super) request: pb::OrchestratorRequest,
     pub(super) token: String,
     pub(super) in_hand: InHand,
-    pub(super) outbox: Outbox,
+    /// Set if the history is short.
+    pub(super) short: Option<Keep>,
 }
 
 /// Handle to the thread, which exits when the last clone is dropped.
 #[derive(Clone, Default)]
-pub(super) struct Keeper(Arc<OnceLock<SyncSender<Turn>>>);
+pub(super) struct Keeper(Arc<OnceLock<SyncSender<Vec<Turn>>>>);
 
 impl Keeper {
-    /// Has a turn run and its answer sent.
-    pub(super) fn run(&self, shared: &Arc<Shared>, turn: Turn) {
-        let turns = self.0.get_or_init(|| {
-            let (turns, receiver) = sync_channel(WAITING_MAX);
-            let (shared, runtime) = (Arc::clone(shared), Handle::current());
+    /// Runs turns and queues their responses. `outbox` must be the same in every call.
+    pub(super) fn run(&self, shared: &Arc<Shared>, outbox: &Outbox, turns: Vec<Turn>) {
+        let queue = self.0.get_or_init(|| {
+            let (queue, receiver) = sync_channel(WAITING_MAX);
+            let (shared, outbox, runtime) = (Arc::clone(shared), outbox.clone(), Handle::current());
             let thread = std::thread::Builder::new().name("outlast-turns".to_owned());
-            if let Err(error) = thread.spawn(move || keep(&shared, &runtime, &receiver)) {
+            if let Err(error) = thread.spawn(move || keep(&shared, &outbox, &runtime, &receiver)) {
                 tracing::warn!(%error, "cannot start the sticky execution thread; using full replay");
             }
-            turns
+            queue
         });
-        if let Err(TrySendError::Full(turn) | TrySendError::Disconnected(turn)) = turns.try_send(turn) {
-            answer(shared, turn, &mut KeptCode::new(&shared.registry.orchestrations));
+        if let Err(TrySendError::Full(turns) | TrySendError::Disconnected(turns)) = queue.try_send(turns) {
+            let mut code = KeptCode::new(&shared.registry.orchestrations);
+            answer(shared, outbox, turns, &mut code);
+            code.clear();
         }
     }
 }
 
-fn keep(shared: &Arc<Shared>, runtime: &Handle, turns: &Receiver<Turn>) {
-    // Answers that are calls are made there.
+fn keep(shared: &Arc<Shared>, outbox: &Outbox, runtime: &Handle, queue: &Receiver<Vec<Turn>>) {
+    // Large responses are sent by tasks on this runtime.
     let _inside = runtime.enter();
     let mut code = KeptCode::new(&shared.registry.orchestrations);
     loop {
-        match turns.recv_timeout(KEPT_FOR) {
-            Ok(turn) => answer(shared, turn, &mut code),
-            Err(RecvTimeoutError::Timeout) => code.clear(),
+        let received = if code.expire(Instant::now()) {
+            queue.recv_timeout(EXPIRY_INTERVAL)
+        } else {
+            queue.recv().map_err(RecvTimeoutError::from)
+        };
+        match received {
+            Ok(turns) => answer(shared, outbox, turns, &mut code),
+            Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return code.clear(),
         }
     }
 }
 
-fn answer(shared: &Arc<Shared>, turn: Turn, code: &mut KeptCode<'_>) {
-    let Turn { request, token, in_hand, outbox } = turn;
-    let answer = shared.registry.observer.turn(request, |request| code.turn(request, token));
-    perform::put(shared, &outbox, Answered::Turn(answer, in_hand));
+fn answer(shared: &Arc<Shared>, outbox: &Outbox, turns: Vec<Turn>, code: &mut KeptCode<'_>) {
+    for Turn { request, token, in_hand, short } in turns {
+        let answer = shared.registry.observer.turn(request, |request| code.turn(request, short, token));
+        perform::put(shared, outbox, Answered::Turn(answer, in_hand));
+    }
+    outbox.flush();
 }

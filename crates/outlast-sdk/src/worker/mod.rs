@@ -2,12 +2,13 @@
 //!
 //! - here: connection settings and limits; `code`: registration; `running`: the handle;
 //! - `session`: connection lifecycle; `batched`: the batched stream; `keeper`: sticky execution;
-//! - `perform`: executes one work item;
+//! - `decode`: reads work items; `perform`: executes one;
 //! - `backoff`: how long to wait before the next attempt.
 
 mod backoff;
 mod batched;
 mod code;
+mod decode;
 mod keeper;
 mod perform;
 mod running;
@@ -63,6 +64,14 @@ pub(crate) struct Limits {
     pub(crate) silence_max: Duration,
     pub(crate) takes_everything: bool,
     pub(crate) protocol: Protocol,
+    pub(crate) sticky: Sticky,
+}
+
+/// Whether orchestrations may stay in memory between turns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sticky {
+    On,
+    Off,
 }
 
 /// Which streams a worker may use.
@@ -101,6 +110,7 @@ impl Worker {
             silence_max: SILENCE_MAX_DEFAULT,
             takes_everything: false,
             protocol: Protocol::Best,
+            sticky: Sticky::On,
         };
         Self { address: address.into(), hub: None, access: None, registry: Registry::default(), limits }
     }
@@ -191,6 +201,20 @@ impl Worker {
     #[must_use]
     pub fn published_protocol(mut self) -> Self {
         self.limits.protocol = Protocol::Published;
+        self
+    }
+
+    /// Replays the whole history in every turn, so that non-deterministic code fails as early as possible.
+    ///
+    /// By default, an orchestration stays in memory between turns if its history is long or the worker is busy.
+    /// Non-determinism then goes unnoticed until the next replay, such as after a restart.
+    ///
+    /// ```
+    /// let staging = outlast_sdk::Worker::new("http://localhost:4001").always_replay();
+    /// ```
+    #[must_use]
+    pub fn always_replay(mut self) -> Self {
+        self.limits.sticky = Sticky::Off;
         self
     }
 

@@ -80,7 +80,7 @@ fn run_turn(
     (in_hand, way): (InHand, &Way),
 ) {
     if let (Way::Stream(outbox, keeper), true) = (way, Keep::of(&request).is_some()) {
-        return keeper.run(shared, Turn { request, token, in_hand, outbox: outbox.clone() });
+        return keeper.run(shared, outbox, vec![Turn { request, token, in_hand, short: None }]);
     }
     let answer = shared.registry.turn(request, token);
     answer_turn(shared, answer, (in_hand, way));
@@ -88,7 +88,10 @@ fn run_turn(
 
 fn answer_turn(shared: &Arc<Shared>, answer: pb::OrchestratorResponse, (in_hand, way): (InHand, &Way)) {
     match way {
-        Way::Stream(outbox, _) => put(shared, outbox, Answered::Turn(answer, in_hand)),
+        Way::Stream(outbox, _) => {
+            put(shared, outbox, Answered::Turn(answer, in_hand));
+            outbox.flush();
+        }
         Way::Calls(stream_gone) => {
             let (shared, stream_gone) = (Arc::clone(shared), stream_gone.clone());
             tokio::spawn(async move {
@@ -99,7 +102,7 @@ fn answer_turn(shared: &Arc<Shared>, answer: pb::OrchestratorResponse, (in_hand,
     }
 }
 
-/// Has an answer go with others, or by a call where it is too large for that.
+/// Queues a response for the next flush, or sends it by a call if it is too large for the stream.
 ///
 /// For turns and batches: a stream that has ended needs no answer to them, they come again.
 pub(super) fn put(shared: &Arc<Shared>, outbox: &Outbox, answer: Answered) {
@@ -211,9 +214,11 @@ pub(super) fn activity(
         shared.registry.observer.activity_done(started, result.is_err());
         let answered = Answered::Activity(response(task, token, result), in_hand);
         let left = match way {
-            Way::Stream(outbox, _) => outbox.put(answered).err().map(|unsent| match *unsent {
-                Unsent::TooLarge(answered) | Unsent::Late(answered) => answered,
-            }),
+            Way::Stream(outbox, _) => {
+                outbox.put(answered).map(|()| outbox.flush()).err().map(|unsent| match *unsent {
+                    Unsent::TooLarge(answered) | Unsent::Late(answered) => answered,
+                })
+            }
             Way::Calls(_) => Some(answered),
         };
         if let Some(Answered::Activity(answer, in_hand)) = left {
@@ -224,7 +229,11 @@ pub(super) fn activity(
     });
 }
 
-fn start_activity(shared: &Shared, context: ActivityContext, input: Option<String>) -> Guarded<'static, String> {
+fn start_activity(
+    shared: &Shared,
+    context: ActivityContext,
+    input: Option<String>,
+) -> Guarded<'static, String> {
     let started = match shared.registry.activities.get(&context.name) {
         Some(function) => std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| function(context, input)))
             .map_err(|panic| Failure::from_panic(panic.as_ref())),
@@ -248,13 +257,7 @@ fn response(
         Ok(result) => (Some(result), None),
         Err(failure) => (None, Some(failure.into_wire())),
     };
-    pb::ActivityResponse {
-        instance_id,
-        task_id,
-        result,
-        failure_details: failure,
-        completion_token,
-    }
+    pb::ActivityResponse { instance_id, task_id, result, failure_details: failure, completion_token }
 }
 
 /// Sends an activity's result by a unary call, with retries.
@@ -303,7 +306,10 @@ pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand
         };
         answer.completion_token = token;
         match way {
-            Way::Stream(outbox, _) => put(&shared, &outbox, Answered::Batch(answer, in_hand)),
+            Way::Stream(outbox, _) => {
+                put(&shared, &outbox, Answered::Batch(answer, in_hand));
+                outbox.flush();
+            }
             Way::Calls(_) => {
                 call_with_batch(&shared, answer).await;
                 drop(in_hand);
@@ -418,7 +424,7 @@ async fn abandon(shared: &Shared, kind: Kind, completion_token: String) {
 pub(super) mod tests {
     use super::*;
     use crate::registry::Registry;
-    use crate::worker::{Limits, Protocol};
+    use crate::worker::{Limits, Protocol, Sticky};
 
     /// A task's future is copied several times before it runs, and again when it ends.
     const FUTURE_BYTES_MAX: usize = 2_560;
@@ -430,6 +436,7 @@ pub(super) mod tests {
             silence_max: Duration::from_secs(1),
             takes_everything: true,
             protocol: Protocol::Best,
+            sticky: Sticky::On,
         };
         let link = crate::client::Link::new("http://localhost:1", None, None).expect("an address");
         Shared {

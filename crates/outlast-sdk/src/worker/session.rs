@@ -1,12 +1,12 @@
 //! A worker's connection lifecycle: connect, receive work, detect idleness, reconnect and drain.
 //!
-//! Turns run right here, on the task that reads the stream: they are short, synchronous and need no
-//! thread. Only what waits is spawned: activities and the sending of answers. Not here: what becomes of
-//! an item (`perform`).
+//! Turns that are not sticky run on the task that reads the stream, because they are short and synchronous.
+//! Activities and unary responses are spawned. `perform` executes the items.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use http::uri::PathAndQuery;
 use outlast_proto::durable_task as pb;
 use pb::work_item::Request as Item;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -15,7 +15,8 @@ use tonic::{Code, Status, Streaming};
 
 use super::backoff::Backoff;
 use super::batched::{Batched, Outbox, Refused};
-use super::keeper::Keeper;
+use super::decode::{self, Delivery, StreamCodec};
+use super::keeper::{Keeper, Turn};
 use super::perform::{self, InHand, Way};
 use super::{Limits, Protocol};
 use crate::client::Link;
@@ -87,7 +88,7 @@ async fn told_to(stopping: &mut watch::Receiver<bool>) {
 /// Where items come from.
 enum Items {
     /// The standard stream: one work item per message, one call per response.
-    Published(Streaming<pb::WorkItem>),
+    Published(Streaming<Delivery>),
     /// Outlast's batched stream.
     Batched(Batched),
 }
@@ -130,7 +131,7 @@ impl Session<'_> {
                 came = self.next(&mut items) => match came {
                     Ok(Some(came)) => {
                         silence.broken();
-                        came.into_iter().for_each(|item| self.take(item, &way));
+                        self.take_all(came, &way);
                     }
                     Ok(None) => {
                         break Ended::Lost { reason: "the server closed the stream".to_owned(), was_open: true };
@@ -155,20 +156,25 @@ impl Session<'_> {
         link.stub().hello(link.request_within((), link.deadline)).await?;
         let late = |_| Status::deadline_exceeded("the server did not open the stream");
         if self.shared.limits.protocol == Protocol::Best {
-            let opened = tokio::time::timeout(link.deadline, Batched::open(link, self.wishes()));
+            let opened = tokio::time::timeout(
+                link.deadline,
+                Batched::open(link, self.wishes(), self.shared.limits.sticky),
+            );
             match opened.await.map_err(late)? {
                 Err(status) if status.code() == Code::Unimplemented => {}
                 opened => return opened.map(Items::Batched),
             }
         }
-        let mut stub = link.stub();
-        let items = stub.get_work_items(link.opening(self.wishes()));
+        let (mut grpc, path) =
+            (link.grpc(), PathAndQuery::from_static("/TaskHubSidecarService/GetWorkItems"));
+        let items =
+            grpc.server_streaming(link.opening(self.wishes()), path, StreamCodec::new(decode::delivery));
         let items = tokio::time::timeout(link.deadline, items).await.map_err(late)??;
         Ok(Items::Published(items.into_inner()))
     }
 
     /// Returns the next work items, handling any rejected responses.
-    async fn next(&self, items: &mut Items) -> Result<Option<Vec<pb::WorkItem>>, Status> {
+    async fn next(&self, items: &mut Items) -> Result<Option<Vec<Delivery>>, Status> {
         match items {
             Items::Published(items) => Ok(items.message().await?.map(|item| vec![item])),
             Items::Batched(batched) => {
@@ -229,6 +235,27 @@ impl Session<'_> {
         }
     }
 
+    fn take_all(&self, deliveries: Vec<Delivery>, way: &Way) {
+        let Way::Stream(outbox, keeper) = way else {
+            return deliveries.into_iter().for_each(|delivery| self.take(delivery.item, way));
+        };
+        let mut turns = Vec::with_capacity(deliveries.iter().filter(|it| it.short.is_some()).count());
+        for Delivery { item, short } in deliveries {
+            match item {
+                pb::WorkItem {
+                    request: Some(Item::OrchestratorRequest(request)),
+                    completion_token: token,
+                } if short.is_some() && !request.requires_history_streaming => {
+                    turns.push(Turn { request, token, in_hand: self.in_hand.clone(), short });
+                }
+                item => self.take(item, way),
+            }
+        }
+        if !turns.is_empty() {
+            keeper.run(self.shared, outbox, turns);
+        }
+    }
+
     fn take(&self, item: pb::WorkItem, way: &Way) {
         let token = item.completion_token;
         match item.request {
@@ -265,7 +292,7 @@ impl Session<'_> {
                 came = self.next(items) => match came {
                     Ok(Some(came)) => {
                         silence.broken();
-                        came.into_iter().for_each(|item| self.refuse(item, outbox.as_ref()));
+                        came.into_iter().for_each(|delivery| self.refuse(delivery.item, outbox.as_ref()));
                     }
                     Ok(None) | Err(_) => return Ended::Stopped,
                 },
@@ -331,7 +358,6 @@ fn describe(status: &Status) -> String {
 mod tests {
     use futures_util::stream::pending;
     use hyper::body::Frame;
-    use tonic::codec::Codec as _;
 
     use super::*;
 
@@ -339,7 +365,7 @@ mod tests {
     async fn a_worker_that_stops_does_not_wait_for_a_silent_stream() {
         let shared = Arc::new(perform::tests::shared(watch::channel(true).1));
         let body = http_body_util::StreamBody::new(pending::<Result<Frame<prost::bytes::Bytes>, Status>>());
-        let reader = outlast_proto::codec::Codec::<(), pb::WorkItem>::default().decoder();
+        let reader = StreamCodec::<(), _>::new(decode::delivery);
         let mut items = Items::Published(Streaming::new_request(reader, body, None, None));
         let (in_hand, connected) = (mpsc::channel(1).0, watch::channel(true).0);
         let _unsettled = in_hand.clone();
