@@ -78,14 +78,20 @@ fn digit(byte: u8) -> Option<u8> {
 }
 
 /// Bytes looked at together: the compiler makes a few instructions of them.
-const BLOCK_BYTES: usize = 64;
+const BLOCK_BYTES: usize = 32;
 
 /// Where a mark may begin, at `from` or later.
 fn find_mark(bytes: &[u8], from: usize) -> Option<usize> {
     let first = *MARK.as_bytes().first()?;
     let rest = bytes.get(from..)?;
-    let has = |block: &[u8]| block.iter().fold(false, |found, byte| found | (*byte == first));
-    let block = rest.chunks(BLOCK_BYTES).position(has)?;
+    let has = |block: &[u8; BLOCK_BYTES]| block.iter().fold(false, |found, byte| found | (*byte == first));
+    let (blocks, _) = rest.as_chunks::<BLOCK_BYTES>();
+    let block = match blocks.iter().position(has) {
+        Some(block) => block,
+        // An overlapping block covers the remainder.
+        None if rest.last_chunk::<BLOCK_BYTES>().is_some_and(|last| !has(last)) => return None,
+        None => blocks.len(),
+    };
     let skipped = from + block * BLOCK_BYTES;
     let within = bytes.get(skipped..)?.iter().position(|byte| *byte == first)?;
     Some(skipped + within)

@@ -5,6 +5,7 @@
 //! silently ignored.
 
 mod action;
+pub(crate) mod encode;
 mod entity;
 mod failure;
 mod kinds;

@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::Message as _;
 
 use crate::event::{
-    EventKind, FailureDetails, HistoryEvent, OrchestrationTraceContext, OrchestratorStarted, TraceContext,
+    FailureDetails, OrchestrationTraceContext, TraceContext, encode,
 };
 use crate::id::{Epoch, InstanceId, LeaseEpoch, Lineage, LogId, PartitionId, Text};
 use crate::limits;
@@ -29,7 +28,7 @@ use crate::partition::state::queue::Look;
 use crate::partition::state::status::{Status, StatusName};
 use crate::partition::state::values::{Value, ValueRow};
 pub use crate::partition::waiting::*;
-use crate::payload::{PayloadHash, Reference, whole_bytes};
+use crate::payload::{PayloadHash, Reference, has_reference, whole_bytes};
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
@@ -296,15 +295,10 @@ pub fn turn_within(
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
     let inline = if past_bytes > budget.history { 0 } else { past_bytes };
     let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
-    let (delivered, waiting) = inbox_page(&tx, &instance, room)?;
-    let mut new_events = Vec::with_capacity(waiting.len() + 1);
-    let started = EventKind::OrchestratorStarted(OrchestratorStarted::default());
-    let started = HistoryEvent { event_id: -1, timestamp: Some(started_at.into()), kind: Some(started) };
-    new_events.push(Bytes::from(started.encode_to_vec()));
-    new_events.extend(waiting);
+    let (delivered, new_events) = new_events(&tx, &instance, started_at, room)?;
     let bytes = past_bytes + new_events.iter().map(Bytes::len).sum::<usize>();
     Ok(Some(Turn {
-        instance: instance.id.clone(),
+        instance: instance.id,
         execution: row.execution.clone(),
         turn: row.turn,
         started_at,
@@ -339,12 +333,15 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
     Ok(Some(bytes))
 }
 
-/// The first waiting events that fit into `room` bytes, at least one, and how many they are of the
-/// inbox: events of older executions are counted and left out.
-fn inbox_page(tx: &Transaction, instance: &Instance, room: usize) -> Loaded<(u32, Vec<Bytes>)> {
+/// `OrchestratorStarted`, then the waiting events that fit into `room` bytes, at least one. Also returns how many
+/// inbox items they cover: events of older executions are counted and left out.
+fn new_events(tx: &Transaction, instance: &Instance, started_at: Timestamp, room: usize) -> Loaded<(u32, Vec<Bytes>)> {
     let mut delivered = 0_u32;
-    let mut events: Vec<Bytes> = Vec::new();
-    let mut bytes = 0;
+    let mut started = Vec::with_capacity(32);
+    encode::orchestrator_started(&mut started, started_at.into(), None);
+    let mut events = Vec::with_capacity(4);
+    events.push(Bytes::from(started));
+    let (mut bytes, mut has_references) = (0, false);
     instance.inbox_queue().look(tx, instance.row.inbox, |item| {
         let item = InboxItem::read(item);
         bytes = whole_bytes(&item.event).saturating_add(bytes + 8);
@@ -352,12 +349,14 @@ fn inbox_page(tx: &Transaction, instance: &Instance, room: usize) -> Loaded<(u32
             return Look::Enough;
         }
         delivered += 1;
+        let next = item.goes_with_others();
         if item.is_for(instance.row.number) {
-            events.push(item.event.clone());
+            has_references |= has_reference(&item.event);
+            events.push(item.event);
         }
-        item.goes_with_others()
+        next
     })?;
-    Ok((delivered, events_in_full(tx, events)?))
+    Ok((delivered, if has_references { events_in_full(tx, events)? } else { events }))
 }
 
 /// The activity, if it is still to be run.

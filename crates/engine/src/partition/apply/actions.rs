@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::event::{
     Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, CreateTimer, EventKind, EventRaised,
     EventSent, FailureDetails, ScheduleTask, SendEvent, SubOrchestrationInstanceCreated,
-    SubOrchestrationInstanceFailed, TaskScheduled, TerminateOrchestration, TimerCreated,
+    SubOrchestrationInstanceFailed, TerminateOrchestration, TimerCreated, encode,
 };
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
@@ -219,14 +219,8 @@ fn perform(state: &mut State, instance: &mut Instance, step: &mut Step, kind: &A
 }
 
 fn schedule_task(state: &mut State, instance: &mut Instance, step: &mut Step, action: &ScheduleTask) {
-    let scheduled = TaskScheduled {
-        name: action.name.clone(),
-        version: action.version.clone(),
-        input: action.input.clone(),
-        parent_trace_context: action.parent_trace_context.clone(),
-        tags: action.tags.clone(),
-    };
-    step.addition.push(&confirmation(state.at, step.id, EventKind::TaskScheduled(scheduled)));
+    let (at, id) = (Moment::from(state.at), step.id);
+    step.addition.push_with(|out| encode::task_scheduled(out, at, id, action));
     state.open_activity(instance, step.listener, step.id, action);
 }
 

@@ -3,10 +3,10 @@
 //! The first result for an open task wins, from any epoch of the current lineage. Later results
 //! change nothing.
 
-use crate::event::{EventKind, TaskCompleted, TaskFailed};
+use crate::event::{EventKind, TaskFailed, encode};
 use crate::mutants;
 use crate::partition::apply::event;
-use crate::partition::command::{CompleteActivities, CompleteActivity};
+use crate::partition::command::{CompleteActivities, CompleteActivity, Moment};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
@@ -92,22 +92,14 @@ fn write(state: &mut State, recorded: Option<Recorded>) -> Loaded<()> {
 
 fn record(state: &mut State, instance: &mut Instance, task: i32, command: &CompleteActivity) -> Loaded<()> {
     let is_owners = command.site == state.meta.owner;
-    let site = if is_owners { String::new() } else { command.site.clone() };
-    let kind = match command.failure.clone() {
-        Some(mut failure) => {
-            failure.truncate();
-            EventKind::TaskFailed(TaskFailed {
-                task_scheduled_id: task,
-                failure_details: Some(failure),
-                site,
-            })
-        }
-        None => EventKind::TaskCompleted(TaskCompleted {
-            task_scheduled_id: task,
-            result: command.result.clone(),
-            site,
-        }),
+    let site = if is_owners { "" } else { command.site.as_str() };
+    let Some(mut failure) = command.failure.clone() else {
+        let (at, result) = (Moment::from(state.at), command.result.as_ref());
+        let completed = |out: &mut Vec<u8>| encode::task_completed(out, at, task, result, site);
+        return state.push_inbox_with(instance, Addressee::Execution, &completed);
     };
-    let outcome = event(state.at, kind);
-    state.push_inbox(instance, Addressee::Execution, &outcome)
+    failure.truncate();
+    let failed = TaskFailed { task_scheduled_id: task, failure_details: Some(failure), site: site.to_owned() };
+    let failed = event(state.at, EventKind::TaskFailed(failed));
+    state.push_inbox(instance, Addressee::Execution, &failed)
 }

@@ -3,11 +3,11 @@
 //! Epoch, execution and turn must match exactly. One entry atomically records the consumed events,
 //! the confirmation events and all effects of the actions.
 
-use crate::event::{CompleteOrchestration, EventKind, FailureDetails, OrchestratorStarted};
+use crate::event::{CompleteOrchestration, FailureDetails, encode};
 use crate::mutants;
 use crate::partition::apply::actions::{self, Outcome};
 use crate::partition::apply::lifecycle::{self, End};
-use crate::partition::apply::{continue_as_new, event, terminate};
+use crate::partition::apply::{continue_as_new, terminate};
 use crate::partition::command::CompleteOrchestrationTurn;
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
@@ -34,12 +34,10 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
         state.want_listed(&instance)?;
     }
     let was_pending = instance.status().shown() == StatusName::Pending;
-    let consumed = consume(state, &mut instance, command)?;
-    instance.row.answered = Some(answered);
+    let mut addition = consume(state, &mut instance, command, answered)?;
     if was_pending {
         state.changed(&instance);
     }
-    let mut addition = consumed;
     let outcome = actions::perform_all(state, &mut instance, command, &mut addition)?;
     conclude(state, instance, addition, outcome)?;
     Ok(Reply::Done)
@@ -61,6 +59,7 @@ fn consume(
     state: &mut State,
     instance: &mut Instance,
     command: &CompleteOrchestrationTurn,
+    answered: AnsweredTurn,
 ) -> Loaded<Addition> {
     // The worker counts `OrchestratorStarted` as its first event; the inbox does not hold it.
     let processed = command.events_processed.map(|count| u32::try_from(count.saturating_sub(1)).unwrap_or(0));
@@ -69,19 +68,19 @@ fn consume(
         None => command.delivered,
     };
     let started_at = Timestamp::from(command.started_at);
-    let started = EventKind::OrchestratorStarted(OrchestratorStarted { version: command.version.clone() });
     let mut addition = Addition::default();
-    let mut started = event(started_at, started);
-    started.timestamp = Some(command.started_at);
-    addition.push(&started);
+    addition.push_with(|out| encode::orchestrator_started(out, command.started_at, command.version.as_deref()));
     for event in state.take_inbox(instance, consumed)? {
-        addition.push_bytes(event);
+        addition.push_bytes(&event);
     }
-    instance.become_running();
-    let row = &mut instance.row;
+    if !matches!(instance.status(), Status::Running(_)) {
+        instance.become_running();
+    }
+    let row = &mut *instance.row;
+    row.answered = Some(answered);
     row.turn += 1;
     row.started_at = Some(row.started_at.map_or(started_at, |last| started_at.max(last.into())).into());
-    if command.trace.is_some() {
+    if command.trace.is_some() && command.trace.as_ref() != row.span.as_deref() {
         row.span = command.trace.clone().map(Box::new);
     }
     if command.custom_status.is_some() {
@@ -115,10 +114,9 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
         }
         (Outcome::ContinuesAsNew(complete), None) => continue_as_new::apply(state, instance, *complete),
         (Outcome::Ends(ending, complete), _) => {
-            state.append_history(&mut instance, addition)?;
             // Regardless of its own outcome, because the recursive termination was acknowledged.
             let recursive = terminating.unwrap_or(false);
-            lifecycle::end(state, &mut instance, ended(ending, *complete, recursive))
+            lifecycle::end(state, &mut instance, addition, ended(ending, *complete, recursive))
         }
     }
 }

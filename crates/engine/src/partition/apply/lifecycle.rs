@@ -105,8 +105,8 @@ pub(super) struct End {
     pub(super) recursive: bool,
 }
 
-/// Ends an open instance and stores it.
-pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loaded<()> {
+/// Ends an open instance and stores it. `addition` holds the events of its last turn, if any.
+pub(super) fn end(state: &mut State, instance: &mut Instance, mut addition: Addition, end: End) -> Loaded<()> {
     let End { ending, output, mut failure, recursive } = end;
     if let Some(failure) = &mut failure {
         failure.truncate();
@@ -127,7 +127,6 @@ pub(super) fn end(state: &mut State, instance: &mut Instance, end: End) -> Loade
         result: output.clone(),
         failure_details: failure.clone(),
     };
-    let mut addition = Addition::default();
     if ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE {
         state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
     }
@@ -187,8 +186,8 @@ pub(super) fn send_child_ended(
 
 /// Hands what the execution left open to a sweep, if there is anything.
 fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool, reason: Option<String>) {
-    let waiting = instance.row.inbox.take().is_some_and(|inbox| inbox.length() > 0);
-    let row = &mut instance.row;
+    let row = &mut *instance.row;
+    let waiting = row.inbox.take().is_some_and(|inbox| inbox.length() > 0);
     let open = row.open_activities > 0 || row.open_timers > 0;
     row.open_activities = 0;
     row.open_timers = 0;

@@ -9,6 +9,7 @@ use crate::partition::apply::lifecycle::{self, End};
 use crate::partition::command::{Command, ForceTerminate, Terminate};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
+use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::status::{Ending, Status, StatusName};
@@ -58,7 +59,7 @@ pub(super) fn end_now(
     recursive: bool,
 ) -> Loaded<Reply> {
     let end = End { ending: Ending::Terminated, output, failure: None, recursive };
-    lifecycle::end(state, instance, end)?;
+    lifecycle::end(state, instance, Addition::default(), end)?;
     state.effect(Effect::WithdrawTurn { instance: instance.id.clone() });
     Ok(Reply::Done)
 }

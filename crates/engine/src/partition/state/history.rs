@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
 use prost::Message;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::decode_varint;
 
 use crate::event::{HistoryEvent, visit_event};
 use crate::limits;
@@ -17,6 +17,7 @@ use crate::partition::state::payloads::{PayloadRow, put_in_place};
 use crate::partition::state::{State, keys};
 use crate::payload::{has_reference, whole_bytes};
 use crate::rows::{Key, Loaded, Transaction};
+use crate::wire;
 
 /// Field 3, length-delimited: an event that workers are sent.
 pub(crate) const VISIBLE_TAG: u8 = 0x1a;
@@ -56,6 +57,22 @@ impl HistoryHead {
     pub(crate) fn bytes(self) -> u64 {
         self.bytes
     }
+
+    /// Splits off and counts the events for the last chunk: as many as it takes to reach `room` bytes.
+    fn fill<'a>(&mut self, events: &mut &'a [u8], room: usize, has_references: bool) -> &'a [u8] {
+        let all = *events;
+        while all.len() - events.len() < room
+            && let Some(tag) = events.split_off_first()
+        {
+            let event = wire::take_delimited(events).expect("an addition holds whole events");
+            self.hidden |= *tag == HIDDEN_TAG;
+            self.naming = self.naming.saturating_add(u32::from(has_references && has_reference(event)));
+            self.events += 1;
+        }
+        let (taken, _) = all.split_at(all.len() - events.len());
+        self.bytes += taken.len() as u64;
+        taken
+    }
 }
 
 /// Who an event is for.
@@ -67,30 +84,47 @@ pub(crate) enum Audience {
     People,
 }
 
-/// Events to append to the history, in order.
-#[derive(Debug, Default)]
-pub(crate) struct Addition(Vec<(Audience, Bytes)>);
+impl Audience {
+    fn field(self) -> u32 {
+        let tag = match self {
+            Self::All => VISIBLE_TAG,
+            Self::People => HIDDEN_TAG,
+        };
+        u32::from(tag >> 3)
+    }
+}
+
+/// Events to append to the history, in order, encoded as in a chunk.
+#[derive(Debug)]
+pub(crate) struct Addition(Vec<u8>);
+
+impl Default for Addition {
+    /// Has room for a typical turn.
+    fn default() -> Self {
+        Self(Vec::with_capacity(512))
+    }
+}
 
 impl Addition {
-    /// What they take in a chunk.
-    fn bytes(&self) -> usize {
-        self.0.iter().map(|(_, event)| 1 + prost::length_delimiter_len(event.len()) + event.len()).sum()
-    }
-
     pub(crate) fn push(&mut self, event: &HistoryEvent) {
-        self.0.push((Audience::All, Bytes::from(event.encode_to_vec())));
+        self.push_for(Audience::All, event);
     }
 
     pub(crate) fn push_hidden(&mut self, event: &HistoryEvent) {
-        self.0.push((Audience::People, Bytes::from(event.encode_to_vec())));
+        self.push_for(Audience::People, event);
     }
 
     pub(crate) fn push_for(&mut self, audience: Audience, event: &HistoryEvent) {
-        self.0.push((audience, Bytes::from(event.encode_to_vec())));
+        wire::put_nested(&mut self.0, audience.field(), |out| event.encode_raw(out));
     }
 
-    pub(crate) fn push_bytes(&mut self, event: Bytes) {
-        self.0.push((Audience::All, event));
+    /// Adds the event that `encode` writes.
+    pub(crate) fn push_with(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
+        wire::put_nested(&mut self.0, Audience::All.field(), encode);
+    }
+
+    pub(crate) fn push_bytes(&mut self, event: &[u8]) {
+        put_event(&mut self.0, Audience::All, event);
     }
 }
 
@@ -122,47 +156,26 @@ impl State<'_> {
     pub(crate) fn append_history(&mut self, instance: &mut Instance, addition: Addition) -> Loaded<()> {
         let number = instance.row.number;
         let head = instance.row.history.get_or_insert_default();
-        let open = head.chunks > 0 && (head.tail_bytes as usize) < limits::CHUNK_BYTES;
-        let bytes = addition.bytes() + if open { head.tail_bytes as usize } else { 0 };
-        let mut chunk = Vec::with_capacity(bytes.min(limits::CHUNK_BYTES));
-        let mut fresh = !open;
-        if open {
-            let tail = self.tx.bytes(&keys::history(number, head.chunks - 1))?;
-            chunk.extend_from_slice(&tail.expect("HistoryIsWhole: the last chunk exists"));
-        }
-        for (audience, event) in addition.0 {
-            if chunk.len() >= limits::CHUNK_BYTES {
-                self.close_chunk(number, head, std::mem::take(&mut chunk), fresh)?;
-                fresh = true;
+        let Addition(events) = addition;
+        let (mut rest, has_references) = (events.as_slice(), has_reference(&events));
+        while !rest.is_empty() {
+            let is_open = head.chunks > 0 && (head.tail_bytes as usize) < limits::CHUNK_BYTES;
+            head.chunks += u32::from(!is_open);
+            let key = keys::history(number, head.chunks - 1);
+            let mut tail: &[u8] = &[];
+            if is_open {
+                tail = self.tx.peek_bytes(&key)?.expect("HistoryIsWhole: the last chunk exists");
             }
-            if chunk.is_empty() && fresh {
-                head.chunks += 1;
+            let added = head.fill(&mut rest, limits::CHUNK_BYTES.saturating_sub(tail.len()), has_references);
+            let chunk = Bytes::from([tail, added].concat());
+            head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
+            if is_open {
+                self.tx.put_bytes(key, chunk)?;
+            } else {
+                self.tx.insert_bytes(key, chunk);
             }
-            let before = chunk.len();
-            put_event(&mut chunk, audience, &event);
-            head.hidden |= audience == Audience::People;
-            head.naming = head.naming.saturating_add(u32::from(has_reference(&event)));
-            head.events += 1;
-            head.bytes += u64::try_from(chunk.len() - before).unwrap_or(u64::MAX);
         }
-        if chunk.is_empty() { Ok(()) } else { self.close_chunk(number, head, chunk, fresh) }
-    }
-
-    fn close_chunk(
-        &mut self,
-        number: u64,
-        head: &mut HistoryHead,
-        chunk: Vec<u8>,
-        fresh: bool,
-    ) -> Loaded<()> {
-        head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-        let key = keys::history(number, head.chunks - 1);
-        if fresh {
-            self.tx.insert_bytes(key, Bytes::from(chunk));
-            Ok(())
-        } else {
-            self.tx.put_bytes(key, Bytes::from(chunk))
-        }
+        Ok(())
     }
 }
 
@@ -200,12 +213,14 @@ fn visible_part(chunk: &Bytes) -> Bytes {
 /// `bytes_max`, nobody is sent it in one message, and its large payloads are not looked up.
 pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loaded<(Vec<Bytes>, usize)> {
     let head = row.history.unwrap_or_default();
-    let chunks: Vec<Key> = (0..head.chunks).map(|chunk| keys::history(row.number, chunk)).collect();
-    tx.want(chunks.iter().cloned())?;
+    let chunks = (0..head.chunks).map(|chunk| keys::history(row.number, chunk));
+    if head.chunks > 1 {
+        tx.want(chunks.clone())?;
+    }
     let mut past = Vec::with_capacity(chunks.len());
     let mut bytes = 0_usize;
-    for key in &chunks {
-        let chunk = tx.bytes(key)?.unwrap_or_default();
+    for key in chunks {
+        let chunk = tx.bytes(&key)?.unwrap_or_default();
         let chunk = if head.hidden { visible_part(&chunk) } else { chunk };
         let whole = if head.naming > 0 { whole_bytes(&chunk) } else { chunk.len() };
         bytes = bytes.saturating_add(whole);
@@ -262,10 +277,5 @@ fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
 }
 
 fn put_event(chunk: &mut Vec<u8>, audience: Audience, event: &[u8]) {
-    chunk.push(match audience {
-        Audience::All => VISIBLE_TAG,
-        Audience::People => HIDDEN_TAG,
-    });
-    encode_varint(u64::try_from(event.len()).unwrap_or(u64::MAX), chunk);
-    chunk.extend_from_slice(event);
+    wire::put_bytes(chunk, audience.field(), event);
 }

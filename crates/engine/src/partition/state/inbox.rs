@@ -3,8 +3,9 @@
 //! The inbox belongs to the instance, so continue-as-new moves nothing. An event addressed to one
 //! execution carries its number, and other executions skip it.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message;
+use prost::encoding::decode_varint;
 
 use crate::event::{EventKind, HistoryEvent};
 use crate::limits::REWIND_BYTES_MAX;
@@ -12,6 +13,10 @@ use crate::partition::state::instances::Instance;
 use crate::partition::state::queue::{Look, Queue, QueueChunk};
 use crate::partition::state::{State, keys};
 use crate::rows::Loaded;
+use crate::wire;
+
+/// Initial size of the buffer in which an item is encoded.
+const ITEM_CAPACITY: usize = 256;
 
 /// One event that waits.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -46,17 +51,43 @@ impl Addressee {
             Self::Nobody => NO_EXECUTION,
         }
     }
+}
 
-    fn item(self, instance: &Instance, event: &HistoryEvent) -> Bytes {
-        let event = Bytes::from(event.encode_to_vec());
-        Bytes::from(InboxItem { execution: self.number(instance), event }.encode_to_vec())
+/// Encodes an [`InboxItem`] around the event that `encode` writes.
+fn encode_item(execution: u64, encode: &dyn Fn(&mut Vec<u8>)) -> Vec<u8> {
+    let mut item = Vec::with_capacity(ITEM_CAPACITY);
+    wire::put_unsigned(&mut item, 1, execution);
+    let header = item.len();
+    wire::put_nested(&mut item, 2, encode);
+    // An empty event, which only an import can bring, is a default value and is omitted.
+    if item.len() == header + wire::delimited_len(0) {
+        item.truncate(header);
     }
+    item
 }
 
 impl InboxItem {
     /// An item of a chunk that was checked when it was loaded.
-    pub(crate) fn read(item: Bytes) -> Self {
+    pub(crate) fn read(mut item: Bytes) -> Self {
+        if let Some((execution, offset)) = Self::header(&item) {
+            item.advance(offset);
+            return Self { execution, event: item };
+        }
         Self::decode(item).expect("inbox items are decoded once when loaded and come from encode otherwise")
+    }
+
+    /// The execution and the event's offset, if the item has just these fields, in order.
+    fn header(item: &[u8]) -> Option<(u64, usize)> {
+        const EXECUTION_KEY: u8 = 0x08;
+        const EVENT_KEY: u8 = 0x12;
+        let (mut rest, mut execution) = (item, 0);
+        if let [EXECUTION_KEY, tail @ ..] = rest {
+            rest = tail;
+            execution = decode_varint(&mut rest).ok()?;
+        }
+        rest = rest.strip_prefix(&[EVENT_KEY])?;
+        let event = wire::take_delimited(&mut rest)?;
+        rest.is_empty().then_some((execution, item.len() - event.len()))
     }
 
     pub(crate) fn is_for(&self, execution: u64) -> bool {
@@ -90,9 +121,19 @@ impl State<'_> {
         to: Addressee,
         event: &HistoryEvent,
     ) -> Loaded<()> {
-        let item = to.item(instance, event);
+        self.push_inbox_with(instance, to, &|out| event.encode_raw(out))
+    }
+
+    /// Like [`Self::push_inbox`], for the event that `encode` writes.
+    pub(crate) fn push_inbox_with(
+        &mut self,
+        instance: &mut Instance,
+        to: Addressee,
+        encode: &dyn Fn(&mut Vec<u8>),
+    ) -> Loaded<()> {
+        let item = encode_item(to.number(instance), encode);
         let mut head = instance.row.inbox.unwrap_or_default();
-        self.push_back(&instance.inbox_queue(), &mut head, item)?;
+        self.push_back(&instance.inbox_queue(), &mut head, &item)?;
         instance.row.inbox = Some(head);
         Ok(())
     }
@@ -103,7 +144,10 @@ impl State<'_> {
         instance: &mut Instance,
         events: &[(Addressee, HistoryEvent)],
     ) -> Loaded<()> {
-        let items = events.iter().map(|(to, event)| to.item(instance, event)).collect();
+        let items = events
+            .iter()
+            .map(|(to, event)| Bytes::from(encode_item(to.number(instance), &|out| event.encode_raw(out))))
+            .collect();
         let mut head = instance.row.inbox.unwrap_or_default();
         self.push_front(&instance.inbox_queue(), &mut head, items)?;
         instance.row.inbox = Some(head);
@@ -148,5 +192,24 @@ impl State<'_> {
         let number = instance.row.number;
         let items = taken.into_iter().map(InboxItem::read).filter(|item| item.is_for(number));
         Ok(items.map(|item| item.event).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn items_match_the_derived_encoding() {
+        for execution in [0, 1, 300, NO_EXECUTION] {
+            for length in [0, 1, 127, 128] {
+                let item = InboxItem { execution, event: Bytes::from(vec![0x12_u8; length]) };
+                let mut encoded = encode_item(execution, &|out| out.extend_from_slice(&item.event));
+                assert_eq!(encoded, item.encode_to_vec());
+                assert_eq!(InboxItem::read(encoded.clone().into()), item);
+                wire::put_string(&mut encoded, 9, "an unknown field");
+                assert_eq!(InboxItem::read(encoded.into()), item);
+            }
+        }
     }
 }

@@ -1,18 +1,23 @@
 //! A chunked double-ended queue in which a change touches one chunk, whatever the length.
 //!
-//! Items are opaque bytes, so a chunk grows without being decoded.
+//! Items are opaque bytes, so a chunk is read in place and grows without being decoded.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use crate::limits;
 use crate::partition::state::{State, keys};
-use crate::rows::{Key, Loaded, Row, Transaction, decode};
+use crate::rows::{Key, Loaded, Row, Transaction};
+use crate::wire;
 
 /// Chunks that are asked for before they are needed: one may hold a failure of 1 MiB.
 const AHEAD_MAX: u32 = 64;
 /// The number of the first chunk of an empty queue: in the middle, so that both ends can grow.
 const MIDDLE: u32 = 1 << 31;
+
+// Field numbers of `QueueChunk`.
+const OWNER: u32 = 1;
+const ITEMS: u32 = 2;
 
 /// Where a queue begins and ends.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -98,7 +103,7 @@ impl Queue<'_> {
     /// caller.
     fn want_ahead(&self, tx: &Transaction, chunks: std::ops::Range<u32>, number: u32) -> Loaded<()> {
         let read = number - chunks.start;
-        if !read.is_power_of_two() && !read.is_multiple_of(AHEAD_MAX) {
+        if read == 0 || !(read.is_power_of_two() || read.is_multiple_of(AHEAD_MAX)) {
             return Ok(());
         }
         tx.want(
@@ -118,9 +123,9 @@ impl Queue<'_> {
         let mut skip = usize::try_from(head.skip).unwrap_or(usize::MAX);
         for number in head.chunks() {
             self.want_ahead(tx, head.chunks(), number)?;
-            let chunk: QueueChunk = tx.get(&self.chunk(number))?.unwrap_or_default();
-            for item in chunk.items.into_iter().skip(std::mem::take(&mut skip)) {
-                if visit(item) == Look::Enough {
+            let Some(chunk) = tx.peek_bytes(&self.chunk(number))? else { continue };
+            for item in wire::repeated(chunk, ITEMS).skip(std::mem::take(&mut skip)) {
+                if visit(chunk.slice_ref(item)) == Look::Enough {
                     return Ok(());
                 }
             }
@@ -138,15 +143,17 @@ pub(crate) enum Look {
 
 impl State<'_> {
     /// Puts an item last.
-    pub(crate) fn push_back(&mut self, queue: &Queue, head: &mut QueueHead, item: Bytes) -> Loaded<()> {
-        let part = QueueChunk { owner: String::new(), items: vec![item] };
+    pub(crate) fn push_back(&mut self, queue: &Queue, head: &mut QueueHead, item: &[u8]) -> Loaded<()> {
+        let item_bytes = wire::delimited_len(item.len());
         if head.length == 0 {
             *head = QueueHead { first: MIDDLE, next: MIDDLE, ..QueueHead::default() };
         }
         let tail_bytes = head.tail_bytes as usize;
         head.length = head.length.saturating_add(1);
-        if head.first == head.next || tail_bytes + part.encoded_len() > limits::CHUNK_BYTES {
-            let chunk = QueueChunk { items: part.items, ..queue.begin_chunk() }.encode_to_vec();
+        if head.first == head.next || tail_bytes + item_bytes > limits::CHUNK_BYTES {
+            let mut chunk = Vec::with_capacity(wire::delimited_len(queue.owner.len()) + item_bytes);
+            wire::put_string(&mut chunk, OWNER, queue.owner);
+            wire::put_bytes(&mut chunk, ITEMS, item);
             head.tail_bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
             let key = queue.chunk(head.next);
             head.next += 1;
@@ -154,6 +161,7 @@ impl State<'_> {
             return Ok(());
         }
         // Protobuf messages concatenate, so a chunk grows without being decoded.
+        let part = QueueChunk { owner: String::new(), items: vec![Bytes::copy_from_slice(item)] };
         let tail_bytes = self.tx.append(queue.chunk(head.next - 1), &part)?;
         head.tail_bytes = u32::try_from(tail_bytes).unwrap_or(u32::MAX);
         Ok(())
@@ -167,7 +175,7 @@ impl State<'_> {
         items: Vec<Bytes>,
     ) -> Loaded<()> {
         if head.length == 0 {
-            return items.into_iter().try_for_each(|item| self.push_back(queue, head, item));
+            return items.iter().try_for_each(|item| self.push_back(queue, head, item));
         }
         self.drop_taken(queue, head)?;
         let mut chunks: Vec<QueueChunk> = Vec::new();
@@ -213,18 +221,22 @@ impl State<'_> {
         count: u32,
     ) -> Loaded<Vec<Bytes>> {
         let mut left = count.min(head.length);
-        let (mut taken, chunks) = (Vec::new(), head.chunks());
+        let (mut taken, chunks) = (Vec::with_capacity(left as usize), head.chunks());
         while left > 0 && head.first < head.next {
             queue.want_ahead(&self.tx, chunks.clone(), head.first)?;
             let key = queue.chunk(head.first);
-            let chunk: QueueChunk = decode(&self.tx.bytes(&key)?.expect("InboxIsWhole: each chunk exists"));
-            let waiting = u32::try_from(chunk.items.len()).unwrap_or(u32::MAX).saturating_sub(head.skip);
-            let here = waiting.min(left);
-            taken.extend(chunk.items.into_iter().skip(head.skip as usize).take(here as usize));
-            left -= here;
-            head.length -= here;
-            head.skip += here;
-            if here == waiting {
+            let is_drained = {
+                let chunk = self.tx.peek_bytes(&key)?.expect("InboxIsWhole: each chunk exists");
+                let mut waiting = wire::repeated(chunk, ITEMS).skip(head.skip as usize);
+                for item in waiting.by_ref().take(left as usize) {
+                    taken.push(chunk.slice_ref(item));
+                    left -= 1;
+                    head.length -= 1;
+                    head.skip += 1;
+                }
+                waiting.next().is_none()
+            };
+            if is_drained {
                 self.tx.remove(key)?;
                 head.first += 1;
                 head.skip = 0;

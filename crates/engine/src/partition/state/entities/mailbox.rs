@@ -138,7 +138,7 @@ impl State<'_> {
             return self.push_ahead(entity, mail);
         }
         let mut head = entity.row.waiting.unwrap_or_default();
-        self.push_back(&entity.waiting_queue(), &mut head, mail.to_item())?;
+        self.push_back(&entity.waiting_queue(), &mut head, &mail.to_item())?;
         entity.row.waiting = Some(head);
         Ok(())
     }
@@ -146,7 +146,7 @@ impl State<'_> {
     /// Puts mail last of what goes before all that waits.
     pub(crate) fn push_ahead(&mut self, entity: &mut Entity, mail: &MailKind) -> Loaded<()> {
         let mut head = entity.row.ahead.unwrap_or_default();
-        self.push_back(&entity.ahead_queue(), &mut head, mail.to_item())?;
+        self.push_back(&entity.ahead_queue(), &mut head, &mail.to_item())?;
         entity.row.ahead = Some(head);
         Ok(())
     }
