@@ -3,7 +3,9 @@
 //! The output must equal prost's, because replicas of different releases compare their rows.
 
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field};
+use prost::encoding::{
+    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
+};
 
 /// Splits a length-prefixed value off the front. `None` if it is incomplete.
 #[inline]

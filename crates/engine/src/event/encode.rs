@@ -60,7 +60,9 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::event::{EventKind, HistoryEvent, OrchestratorStarted, TaskCompleted, TaskScheduled, TraceContext};
+    use crate::event::{
+        EventKind, HistoryEvent, OrchestratorStarted, TaskCompleted, TaskScheduled, TraceContext,
+    };
 
     fn for_each_case(check: impl Fn(Moment, i32, Option<String>)) {
         for (seconds, nanos) in [(0, 0), (1_800_000_000, 999_999_999), (-1, -1)] {

@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::event::{
-    FailureDetails, OrchestrationTraceContext, TraceContext, encode,
-};
+use crate::event::{FailureDetails, OrchestrationTraceContext, TraceContext, encode};
 use crate::id::{Epoch, InstanceId, LeaseEpoch, Lineage, LogId, PartitionId, Text};
 use crate::limits;
 use crate::partition::command::{ActivityKey, Message, Parent};
@@ -335,7 +333,12 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
 
 /// `OrchestratorStarted`, then the waiting events that fit into `room` bytes, at least one. Also returns how many
 /// inbox items they cover: events of older executions are counted and left out.
-fn new_events(tx: &Transaction, instance: &Instance, started_at: Timestamp, room: usize) -> Loaded<(u32, Vec<Bytes>)> {
+fn new_events(
+    tx: &Transaction,
+    instance: &Instance,
+    started_at: Timestamp,
+    room: usize,
+) -> Loaded<(u32, Vec<Bytes>)> {
     let mut delivered = 0_u32;
     let mut started = Vec::with_capacity(32);
     encode::orchestrator_started(&mut started, started_at.into(), None);

@@ -99,7 +99,8 @@ fn record(state: &mut State, instance: &mut Instance, task: i32, command: &Compl
         return state.push_inbox_with(instance, Addressee::Execution, &completed);
     };
     failure.truncate();
-    let failed = TaskFailed { task_scheduled_id: task, failure_details: Some(failure), site: site.to_owned() };
+    let failed =
+        TaskFailed { task_scheduled_id: task, failure_details: Some(failure), site: site.to_owned() };
     let failed = event(state.at, EventKind::TaskFailed(failed));
     state.push_inbox(instance, Addressee::Execution, &failed)
 }

@@ -69,7 +69,8 @@ fn consume(
     };
     let started_at = Timestamp::from(command.started_at);
     let mut addition = Addition::default();
-    addition.push_with(|out| encode::orchestrator_started(out, command.started_at, command.version.as_deref()));
+    addition
+        .push_with(|out| encode::orchestrator_started(out, command.started_at, command.version.as_deref()));
     for event in state.take_inbox(instance, consumed)? {
         addition.push_bytes(&event);
     }

@@ -106,7 +106,12 @@ pub(super) struct End {
 }
 
 /// Ends an open instance and stores it. `addition` holds the events of its last turn, if any.
-pub(super) fn end(state: &mut State, instance: &mut Instance, mut addition: Addition, end: End) -> Loaded<()> {
+pub(super) fn end(
+    state: &mut State,
+    instance: &mut Instance,
+    mut addition: Addition,
+    end: End,
+) -> Loaded<()> {
     let End { ending, output, mut failure, recursive } = end;
     if let Some(failure) = &mut failure {
         failure.truncate();

@@ -12,7 +12,7 @@ use crate::partition::state::State;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Cached, Loaded, Row};
+use crate::rows::{Cached, Loaded};
 
 /// Inputs up to this size stay in the task's row; larger ones get a row of their own, so that a
 /// page of tasks is small.
@@ -58,8 +58,6 @@ pub(crate) struct ActivityRow {
     #[prost(bool, tag = "10")]
     pub(crate) input_apart: bool,
 }
-
-impl Row for ActivityRow {}
 
 impl ActivityKey {
     /// The id to look its instance up by. It is not validated again.

@@ -13,7 +13,7 @@ use crate::partition::state::history::HistoryHead;
 use crate::partition::state::queue::QueueHead;
 use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::{State, keys};
-use crate::rows::{Cached, Loaded, Row};
+use crate::rows::{Cached, Loaded};
 use crate::time::Timestamp;
 
 /// The stored row. Each entry about the instance copies it, so strings are shared and rare large fields are boxed.
@@ -84,7 +84,7 @@ pub(crate) struct InstanceRow {
     pub(crate) start_timer: bool,
     /// The first execution, where others have followed it: a start that is sent again names it.
     #[prost(string, optional, tag = "26")]
-    first_execution: Option<Text>,
+    pub(super) first_execution: Option<Text>,
     /// Names the children of the executions before this one; 0: there were none. Never changes then.
     #[prost(uint64, tag = "27")]
     pub(crate) family: u64,
@@ -103,8 +103,6 @@ pub(crate) struct InstanceRow {
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
 }
-
-impl Row for InstanceRow {}
 
 /// Entity locks, requested or held. An execution that holds locks cannot request more.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -135,7 +133,7 @@ impl OpenSection {
 #[prost(prost_path = "crate::text::codec")]
 pub(crate) struct AnsweredTurn {
     #[prost(string, tag = "1")]
-    execution: Text,
+    pub(super) execution: Text,
     #[prost(uint64, tag = "2")]
     turn: u64,
     #[prost(message, required, tag = "3")]

@@ -6,7 +6,6 @@ use crate::id::{LogId, PartitionId};
 use crate::partition::command::Moment;
 use crate::partition::feed::rows::FeedHead;
 use crate::partition::state::status::StatusName;
-use crate::rows::Row;
 use crate::time::Timestamp;
 
 /// The bits of a fencing token above these hold its lineage.
@@ -70,8 +69,6 @@ pub(crate) struct MetaRow {
     #[prost(uint64, tag = "68")]
     pub(crate) purges: u64,
 }
-
-impl Row for MetaRow {}
 
 /// How many instances there are of each status, as shown.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -16,6 +16,7 @@ pub(crate) mod listed;
 pub(crate) mod meta;
 pub(crate) mod outbox;
 pub(crate) mod payloads;
+mod plain;
 pub(crate) mod queue;
 pub(crate) mod requests;
 pub(crate) mod status;
