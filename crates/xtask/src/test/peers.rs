@@ -13,7 +13,6 @@ use crate::repository::{root, target};
 
 pub(super) const SCRIPTS: &str = "crates/outlast/examples/bench/python";
 const RESTATE: &str = "crates/outlast/examples/bench/restate";
-const HANDLER_TARGET: &str = "peers/restate-target";
 const TEMPORAL_VERSION: &str = "1.7.0";
 
 /// The tests' environment would not do: it has OpenTelemetry, which makes the Durable Task SDK do more work.
@@ -40,11 +39,15 @@ pub(crate) fn temporal() -> Result<PathBuf> {
 }
 
 pub(crate) fn build_handler(profile: &str) -> Result<PathBuf> {
-    handler_cargo("build").args(&["--locked", "--profile", profile]).succeed()?;
-    in_target(&format!("{HANDLER_TARGET}/{profile}/restate-handler"))
+    let directory = in_target("peers/restate-target")?;
+    handler_cargo("build")
+        .args(&["--locked", "--profile", profile])
+        .env("CARGO_TARGET_DIR", &directory)
+        .succeed()?;
+    Ok(directory.join(profile).join("restate-handler"))
 }
 
 /// Prepares a cargo command for the Restate handler, which is not a member of the workspace.
 pub(crate) fn handler_cargo(command: &str) -> Program {
-    cargo(&[command]).directory(&root().join(RESTATE)).env("CARGO_TARGET_DIR", target().join(HANDLER_TARGET))
+    cargo(&[command]).directory(&root().join(RESTATE)).env("CARGO_TARGET_DIR", target())
 }

@@ -122,8 +122,9 @@ fn clippy(tally: &mut Tally) -> Result<()> {
         let run = cargo(&["clippy", "--profile=ci"]).args(targets).args(&["--", "-D", "warnings"]);
         tally.check(&format!("clippy {}", targets.join(" ")), run.succeed());
     }
-    let handler = peers::handler_cargo("clippy").args(&["--locked", "--", "-D", "warnings"]);
-    tally.check("clippy of the Restate handler", handler.succeed());
+    // Last, because it reuses dependencies that were checked above.
+    let handler = peers::handler_cargo("clippy").args(&["--profile=ci", "--all-features", "--locked"]);
+    tally.check("clippy of the Restate handler", handler.args(&["--", "-D", "warnings"]).succeed());
     Ok(())
 }
 
