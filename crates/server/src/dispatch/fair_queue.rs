@@ -3,24 +3,12 @@
 //! An item joins the first future round in which its instance has none. All operations take O(log n).
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::collections::hash_map::Entry;
 
-use super::offer::Work;
+use super::work_index::{HashedMap, WorkHash, shrink_if_sparse};
 
-/// A hash of an instance id. Instances that collide merely share their turn.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Flow(u64);
-
-impl Flow {
-    /// `None` for turns and batches, of which an instance has only one.
-    pub(super) fn of(work: &Work) -> Option<Self> {
-        let Work::Activity { key } = work else { return None };
-        let mut hasher = DefaultHasher::new();
-        key.instance.hash(&mut hasher);
-        Some(Self(hasher.finish()))
-    }
-}
+/// Identifies an instance. Instances that collide merely share their turn.
+pub(super) type Flow = WorkHash;
 
 /// An item's position. The lowest is served next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +26,7 @@ struct Backlog {
 #[derive(Debug, Default)]
 pub(super) struct FairQueue<T> {
     items: BTreeMap<Place, (T, Option<Flow>)>,
-    flows: BTreeMap<Flow, Backlog>,
+    flows: HashedMap<Backlog>,
     /// The round being served. It takes no new items, so that a stream of new instances cannot prolong it.
     round: u64,
     sequence: i64,
@@ -97,6 +85,7 @@ impl<T: Copy> FairQueue<T> {
         backlog.last_round -= u64::from(backlog.last_round == place.round);
         if backlog.items == 0 {
             entry.remove();
+            shrink_if_sparse(&mut self.flows);
         }
     }
 }

@@ -14,6 +14,7 @@ use super::filter::{Taker, Whose};
 use super::offer::{Kind, PerKind};
 use super::quota::ISOLATION;
 use super::size::{ItemSize, SizeLimit};
+use super::slot_table::{SlotTable, slot_ids};
 
 /// One worker's stream, never used again within a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,8 @@ pub(super) struct LaneId(u64);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClassId(u64);
+
+slot_ids!(StreamId, ItemId, LaneId, ClassId);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LaneKey {
@@ -165,9 +168,9 @@ impl Stream {
 /// is matched at once. A lane that is short of work has more than half of what waited when it was full.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    lanes: BTreeMap<LaneId, Lane>,
+    lanes: SlotTable<LaneId, Lane>,
     lane_ids: BTreeMap<LaneKey, LaneId>,
-    classes: BTreeMap<ClassId, Class>,
+    classes: SlotTable<ClassId, Class>,
     class_ids: BTreeMap<Taker, ClassId>,
     /// Invariant: how many items wait in all lanes of a kind.
     waiting: PerKind<usize>,
@@ -177,19 +180,22 @@ pub(super) struct Lanes {
     missed: BTreeSet<PartitionId>,
     /// Quotas that allow no further delivery.
     exhausted: BTreeSet<String>,
-    next_id: u64,
 }
 
 /// The next of `set` after `turn`, around the end; remembers it in `turn`.
 fn next_around<T: Ord + Copy>(set: &BTreeSet<T>, turn: &mut T, avoid: Option<T>) -> Option<T> {
-    let after = set.range((Bound::Excluded(*turn), Bound::Unbounded));
-    let found = after.chain(set.iter()).copied().find(|candidate| Some(*candidate) != avoid)?;
+    let is_wanted = |candidate: &T| Some(*candidate) != avoid;
+    let found = if set.len() <= 1 {
+        set.first().copied().filter(is_wanted)?
+    } else {
+        set.range((Bound::Excluded(*turn), Bound::Unbounded)).chain(set).copied().find(is_wanted)?
+    };
     *turn = found;
     Some(found)
 }
 
 impl Lane {
-    fn update_ready(&self, id: LaneId, classes: &mut BTreeMap<ClassId, Class>) {
+    fn update_ready(&self, id: LaneId, classes: &mut SlotTable<ClassId, Class>) {
         for class in &self.classes {
             let Some(class) = classes.get_mut(class) else { continue };
             let ready = class.ready.of_mut(self.key.kind);
@@ -205,7 +211,7 @@ impl Lane {
     /// workers.
     fn next_worker(
         &mut self,
-        classes: &mut BTreeMap<ClassId, Class>,
+        classes: &mut SlotTable<ClassId, Class>,
         (avoid, at): (Option<StreamId>, Option<&str>),
     ) -> Option<StreamId> {
         let kind = self.key.kind;
@@ -227,9 +233,12 @@ impl Lane {
 }
 
 impl Lanes {
-    fn id(&mut self) -> u64 {
-        self.next_id += 1;
-        self.next_id
+    /// Adds a member to a lane, if it still exists and has this name and version.
+    pub(super) fn rejoin_lane(&mut self, id: LaneId, name: &str, version: &str) -> bool {
+        let Some(lane) = self.lanes.get_mut(&id) else { return false };
+        let is_same = lane.key.name == name && lane.key.version == version;
+        lane.members += usize::from(is_same);
+        is_same
     }
 
     /// The lane of this key, with one more member.
@@ -240,13 +249,12 @@ impl Lanes {
             }
             return *id;
         }
-        let id = LaneId(self.id());
-        let accepts = self.classes.iter().filter(|(_, class)| class.taker.accepts(&key));
-        let classes = accepts.map(|(id, _)| *id).collect();
-        self.lane_ids.insert(key.clone(), id);
+        let classes = self.classes.ids_where(|class| class.taker.accepts(&key));
         let (waiting, short) = (FairQueue::default(), BTreeSet::new());
         let is_blocked = key.is_blocked_by(&self.exhausted);
-        self.lanes.insert(id, Lane { key, waiting, is_blocked, members: 1, classes, short, full: 0 });
+        let lane = Lane { key: key.clone(), waiting, is_blocked, members: 1, classes, short, full: 0 };
+        let id = self.lanes.insert(lane);
+        self.lane_ids.insert(key, id);
         id
     }
 
@@ -324,6 +332,10 @@ impl Lanes {
         let Some(lane) = self.lanes.get_mut(&id).filter(|lane| !lane.short.is_empty()) else { return false };
         lane.short.insert(partition);
         true
+    }
+
+    pub(super) fn has_missed(&self) -> bool {
+        !self.missed.is_empty()
     }
 
     /// The partitions that are to offer again what found no room.
@@ -411,8 +423,7 @@ impl Lanes {
             }
             return *id;
         }
-        let id = ClassId(self.id());
-        let mut class = Class {
+        let class = Class {
             taker: taker.clone(),
             members: 1,
             ready: PerKind::default(),
@@ -421,15 +432,16 @@ impl Lanes {
             round_end: PerKind::default(),
             stream_turn: PerKind::default(),
         };
-        for (lane_id, lane) in &mut self.lanes {
-            if class.taker.accepts(&lane.key) {
-                lane.classes.push(id);
-                if lane.is_ready() {
-                    class.ready.of_mut(lane.key.kind).insert(*lane_id);
-                }
+        let id = self.classes.insert(class);
+        for lane_id in self.lanes.ids_where(|lane| taker.accepts(&lane.key)) {
+            let Some(lane) = self.lanes.get_mut(&lane_id) else { continue };
+            lane.classes.push(id);
+            if lane.is_ready()
+                && let Some(class) = self.classes.get_mut(&id)
+            {
+                class.ready.of_mut(lane.key.kind).insert(lane_id);
             }
         }
-        self.classes.insert(id, class);
         self.class_ids.insert(taker, id);
         id
     }
@@ -529,7 +541,13 @@ impl Lanes {
 
     /// Each lane with its waiting items and whether any connected worker accepts it.
     pub(super) fn view(&self) -> impl Iterator<Item = (&LaneKey, usize, bool)> {
-        self.lanes.values().map(|lane| (&lane.key, lane.waiting.len(), !lane.classes.is_empty()))
+        let lanes = self.lanes.ids_where(|_| true).into_iter().filter_map(move |id| self.lanes.get(&id));
+        lanes.map(|lane| (&lane.key, lane.waiting.len(), !lane.classes.is_empty()))
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_marked(&self, class: ClassId, stream: StreamId, kind: Kind) -> bool {
+        self.classes.get(&class).is_some_and(|class| class.free.of(kind).contains(&stream))
     }
 
     #[cfg(test)]
@@ -539,14 +557,14 @@ impl Lanes {
             *waiting.of_mut(lane.key.kind) += lane.waiting.len();
         }
         assert_eq!(waiting, self.waiting);
-        for (id, lane) in &self.lanes {
+        for (id, lane) in self.lanes.iter() {
             let length = lane.waiting.len();
-            assert_eq!(self.lengths.contains(&(length, *id)), length > 0);
+            assert_eq!(self.lengths.contains(&(length, id)), length > 0);
             assert!(lane.short.is_empty() || length > lane.full / 2, "{:?} is not refilled", lane.key);
             for class in &lane.classes {
-                let class = &self.classes[class];
+                let class = self.classes.get(class).expect("a connected class");
                 let waiting = lane.is_ready();
-                assert_eq!(class.ready.of(lane.key.kind).contains(id), waiting, "ready of {:?}", lane.key);
+                assert_eq!(class.ready.of(lane.key.kind).contains(&id), waiting, "ready of {:?}", lane.key);
                 assert!(
                     !waiting || class.free.of(lane.key.kind).is_empty(),
                     "unmatched work in {:?}",

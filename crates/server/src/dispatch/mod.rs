@@ -3,7 +3,7 @@
 //! - `offer`: offers and their outcomes.
 //! - `filter`, `lanes`, `fair_queue`: worker filters and queues.
 //! - `quota`: divides cluster-wide limits among nodes. `size`: work item size limits.
-//! - `matcher`: the matching state machine.
+//! - `matcher`: the matching state machine. `slot_table`, `work_index`: its look-ups by id and by name.
 //! - `shell`: the public API, [`Dispatch`]. `shell::delivery`: [`Grant`] and [`WorkerStream`].
 //! - `other_apps`: workers of non-owner apps. `presence`: when workers came and went.
 //! - `token`: completion tokens. `work_item`: encoding.
@@ -23,9 +23,11 @@ mod presence;
 mod quota;
 mod shell;
 mod size;
+mod slot_table;
 mod spans;
 mod standby;
 mod token;
+mod work_index;
 mod work_item;
 
 pub use filter::{Filter, Names, Trusted, Whose};

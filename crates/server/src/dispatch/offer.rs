@@ -26,6 +26,43 @@ impl Work {
             Self::Batch { .. } => Kind::Batch,
         }
     }
+
+    pub(super) fn name(&self) -> WorkName<'_> {
+        match self {
+            Self::Turn { instance } => WorkName::turn(instance),
+            Self::Activity { key } => WorkName::activity(key),
+            Self::Batch { entity } => WorkName::batch(entity.as_instance()),
+        }
+    }
+}
+
+/// The term, index and ordinal of an [`ActivityKey`]. Zero for other work.
+pub(super) type Position = (u64, u64, u32);
+
+/// A borrowed [`Work`], for look-ups without allocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct WorkName<'a> {
+    pub(super) kind: Kind,
+    pub(super) position: Position,
+    pub(super) instance: &'a str,
+}
+
+impl<'a> WorkName<'a> {
+    pub(super) fn turn(instance: &'a InstanceId) -> Self {
+        Self { kind: Kind::Turn, position: Position::default(), instance: instance.as_str() }
+    }
+
+    pub(super) fn activity(key: &'a ActivityKey) -> Self {
+        Self {
+            kind: Kind::Activity,
+            position: (key.term, key.index, key.ordinal),
+            instance: key.instance.as_str(),
+        }
+    }
+
+    pub(super) fn batch(entity: &'a InstanceId) -> Self {
+        Self { kind: Kind::Batch, ..Self::turn(entity) }
+    }
 }
 
 /// The kinds of slots a worker has.

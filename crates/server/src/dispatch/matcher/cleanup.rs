@@ -5,23 +5,22 @@
 
 use engine::id::{Epoch, PartitionId};
 
-use super::{HandOutId, ItemId, Matcher, StreamId, Work};
+use super::{HandOutId, Matcher, StreamId, WorkName};
 
 impl Matcher {
     /// Drops all state of a partition except occupied worker slots.
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);
         self.forget_keepers(|keeper| keeper.partition == partition);
-        let of = self.items.iter().filter(|(_, item)| item.partition == partition);
-        let gone: Vec<ItemId> = of.map(|(id, _)| *id).collect();
+        let gone = self.items.ids_where(|item| item.partition == partition);
         gone.into_iter().for_each(|id| self.remove(id));
     }
 
     /// Releases the slots of a partition that another node leads. Workers may exceed their concurrency limit
     /// until they finish those items.
     pub(in crate::dispatch) fn led_elsewhere(&mut self, partition: PartitionId) {
-        let of = self.hand_outs.iter().filter(|(_, out)| out.partition == partition);
-        let over: Vec<HandOutId> = of.map(|(id, _)| *id).filter(|id| self.current(*id).is_none()).collect();
+        let mut over = self.hand_outs.ids_where(|out| out.partition == partition);
+        over.retain(|id| self.current(*id).is_none());
         over.into_iter().for_each(|id| self.free(id));
     }
 
@@ -29,9 +28,9 @@ impl Matcher {
     pub(in crate::dispatch) fn holder(
         &self,
         hand_out: HandOutId,
-        work: &Work,
+        work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<StreamId> {
-        self.hand_outs.get(&hand_out).filter(|_| self.is(hand_out, work, epoch)).map(|out| out.stream)
+        self.delivery(hand_out, work, epoch).map(|out| out.stream)
     }
 }

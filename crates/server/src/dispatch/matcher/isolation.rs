@@ -39,11 +39,12 @@ impl Item {
 impl Matcher {
     /// Redelivers the items of a worker that has disconnected.
     pub(super) fn redeliver_from(&mut self, stream: StreamId) {
-        let held = self.hand_outs.iter().filter(|(_, out)| out.stream == stream);
+        let held = self.hand_outs.ids_where(|out| out.stream == stream);
+        let delivered = held.iter().filter_map(|id| self.hand_outs.get(id)?.out).count();
         // Other nodes' deliveries to this worker are unknown here.
-        let was_alone = !self.is_shared && held.clone().filter(|(_, out)| out.out.is_some()).count() == 1;
+        let was_alone = !self.is_shared && delivered == 1;
         let isolated = self.isolation.as_ref().map(|isolation| isolation.hand_out);
-        for hand_out in held.map(|(id, _)| *id).rev().collect::<Vec<_>>() {
+        for hand_out in held.into_iter().rev() {
             let item = self.held(hand_out);
             self.free(hand_out);
             let Some(id) = item else { continue };

@@ -39,19 +39,23 @@ use self::isolation::Isolation;
 use self::limits::Limits;
 use self::sticky::{Code, StickyWorker};
 use self::timeouts::Timer;
-use super::fair_queue::{Flow, Place};
+use super::fair_queue::Place;
 use super::filter::{Taker, Trusted, Whose};
 use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
-use super::offer::{Ended, Kind, Offer, PerKind, Work};
+use super::offer::{Ended, Kind, Offer, PerKind, Work, WorkName};
 use super::options::Options;
 use super::quota::ISOLATION;
 use super::size::SizeLimit;
+use super::slot_table::{SlotTable, slot_ids};
+use super::work_index::{HashedMap, WorkHash, WorkIndex};
 use crate::dispatch::Owner;
 
 /// Identifies a delivery within a process. Together with the epoch, which no other process shares, it is
-/// globally unique.
+/// globally unique. Later deliveries have higher ids.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandOutId(pub u64);
+
+slot_ids!(HandOutId);
 
 /// An action for the shell. Actions must be executed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,6 +94,7 @@ enum State {
 struct Item {
     partition: PartitionId,
     work: Arc<Work>,
+    hash: WorkHash,
     lane: LaneId,
     /// Position in its lane while waiting.
     place: Place,
@@ -135,16 +140,18 @@ struct HandOut {
 pub(super) struct Matcher {
     options: Options,
     now: Duration,
-    items: BTreeMap<ItemId, Item>,
-    by_work: BTreeMap<Arc<Work>, ItemId>,
-    hand_outs: BTreeMap<HandOutId, HandOut>,
-    streams: BTreeMap<StreamId, Stream>,
+    items: SlotTable<ItemId, Item>,
+    by_work: WorkIndex<ItemId>,
+    hand_outs: SlotTable<HandOutId, HandOut>,
+    streams: SlotTable<StreamId, Stream>,
     lanes: Lanes,
+    /// The lanes of each partition's latest offers. Cleared when an owner or the policy changes.
+    recent_lanes: BTreeMap<PartitionId, PerKind<LaneId>>,
     delayed: BTreeSet<(Duration, ItemId)>,
     /// Partitions whose offers were dropped when nothing could be evicted.
     overflowed: BTreeSet<PartitionId>,
     /// Sticky workers for the next turn of instances with long histories.
-    keepers: BTreeMap<Arc<Work>, StickyWorker>,
+    keepers: HashedMap<StickyWorker>,
     /// Each partition's owner, according to its log.
     owners: BTreeMap<PartitionId, Owner>,
     /// Determines which work non-owner workers may take.
@@ -180,6 +187,18 @@ impl Matcher {
         matcher
     }
 
+    pub(super) fn has_actions(&self) -> bool {
+        !self.actions.is_empty() || self.lanes.has_missed()
+    }
+
+    /// Takes the latest action if it is an assignment.
+    pub(super) fn take_assignment(&mut self) -> Option<Assignment> {
+        match self.actions.pop_if(|action| matches!(action, Action::Assign(_)))? {
+            Action::Assign(assignment) => Some(assignment),
+            Action::Refill(_) => None,
+        }
+    }
+
     pub(super) fn take_actions(&mut self) -> Vec<Action> {
         let missed = self.lanes.take_missed().into_iter().map(Action::Refill);
         self.actions.extend(missed);
@@ -195,24 +214,21 @@ impl Matcher {
 
     /// Adds an item. If it already exists, only notes that it was offered again.
     pub(super) fn offer(&mut self, offer: Offer) {
-        if let Some(item) = self.by_work.get(&offer.work).and_then(|id| self.items.get_mut(id)) {
+        let name = offer.work.name();
+        let (hash, position) = (self.by_work.hash(name), name.position);
+        if let Some(item) = self.find_hashed(name, hash).and_then(|id| self.items.get_mut(&id)) {
             item.again = true;
             return;
         }
-        let kind = offer.work.kind();
-        let whose = self.whose(offer.partition, kind, &offer.name);
-        let key = LaneKey { kind, name: offer.name, version: offer.version, whose, restriction: None };
-        let lane = self.lanes.join_lane(key);
+        let lane = self.join_lane(&offer);
         if !self.make_room(lane, offer.partition) {
             return self.lanes.leave_lane(lane);
         }
-        let id = ItemId(self.id());
-        let keeper = self.take_keeper(&offer.work);
-        let work = Arc::new(offer.work);
-        self.by_work.insert(Arc::clone(&work), id);
+        let keeper = if name.kind == Kind::Turn { self.take_keeper(hash) } else { None };
         let item = Item {
             partition: offer.partition,
-            work,
+            work: Arc::new(offer.work),
+            hash,
             lane,
             place: Place::default(),
             offered: self.now,
@@ -226,8 +242,25 @@ impl Matcher {
             keeper,
             again: false,
         };
-        self.items.insert(id, item);
+        let id = self.items.insert(item);
+        self.by_work.insert(hash, position, id);
         self.place(id, End::Back);
+    }
+
+    fn join_lane(&mut self, offer: &Offer) -> LaneId {
+        let (partition, kind) = (offer.partition, offer.work.kind());
+        let (name, version): (&str, &str) = (&offer.name, &offer.version);
+        if let Some(lane) = self.recent_lanes.get(&partition).map(|lanes| *lanes.of(kind))
+            && self.lanes.rejoin_lane(lane, name, version)
+        {
+            return lane;
+        }
+        let whose = self.whose(partition, kind, name);
+        let key =
+            LaneKey { kind, name: name.to_owned(), version: version.to_owned(), whose, restriction: None };
+        let lane = self.lanes.join_lane(key);
+        *self.recent_lanes.entry(partition).or_default().of_mut(kind) = lane;
+        lane
     }
 
     /// Marks a hand-out as built and sent. `false` if it is no longer wanted.
@@ -270,9 +303,8 @@ impl Matcher {
     }
 
     /// A completion of this work was applied.
-    pub(super) fn ended(&mut self, work: &Work, ended: Ended) {
-        let Some((id, item)) = self.by_work.get(work).and_then(|id| Some((*id, self.items.get_mut(id)?)))
-        else {
+    pub(super) fn ended(&mut self, work: WorkName<'_>, ended: Ended) {
+        let Some((id, item)) = self.find(work).and_then(|id| Some((id, self.items.get_mut(&id)?))) else {
             return;
         };
         let answered = matches!(item.state, State::Answered { .. });
@@ -300,9 +332,8 @@ impl Matcher {
 
     /// Registers a worker. `at_once` limits its items across all kinds.
     pub(super) fn connect(&mut self, taker: Taker, limits: PerKind<u32>, at_once: u32) -> StreamId {
-        let id = StreamId(self.id());
         let class = self.lanes.join_class(taker);
-        self.streams.insert(id, Stream { class, limits, at_once, ..Stream::default() });
+        let id = self.streams.insert(Stream { class, limits, at_once, ..Stream::default() });
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
         id
@@ -329,14 +360,15 @@ impl Matcher {
         self.forget_rejections(Duration::MAX);
     }
 
-    /// Frees the slot of a response. The item stays until the partition reports the result.
-    pub(super) fn answered(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
-        if !self.is(hand_out, work, epoch) {
-            return;
-        }
-        let Some(&HandOut { stream, kind, code, sequence, .. }) = self.hand_outs.get(&hand_out) else {
-            return;
-        };
+    /// Frees the slot of a response, and returns the time since its delivery. The item stays until the
+    /// partition reports the result.
+    pub(super) fn answered(
+        &mut self,
+        hand_out: HandOutId,
+        work: WorkName<'_>,
+        epoch: Epoch,
+    ) -> Option<Duration> {
+        let &HandOut { stream, kind, code, sequence, out, .. } = self.delivery(hand_out, work, epoch)?;
         let keeper = (code != Code::Afresh).then_some(stream);
         if kind == Kind::Activity {
             self.note_completion(stream, sequence);
@@ -345,6 +377,7 @@ impl Matcher {
             (item.state, item.keeper) = (State::Answered { hand_out }, keeper);
         }
         self.free(hand_out);
+        out.map(|(_, since)| self.now.saturating_sub(since))
     }
 
     /// A response could not be forwarded to the partition. This does not count as an attempt.
@@ -355,7 +388,7 @@ impl Matcher {
     }
 
     fn answer_is_void(&mut self, hand_out: HandOutId, work: &Work) -> Option<&mut Item> {
-        let id = self.by_work.get(work).copied()?;
+        let id = self.find(work.name())?;
         (self.items.get(&id)?.state == State::Answered { hand_out }).then(|| self.delay(id))?;
         self.items.get_mut(&id)
     }
@@ -383,7 +416,7 @@ impl Matcher {
     /// Handles a response that does not identify its hand-out, so that the item does not stay assigned
     /// forever.
     pub(super) fn unnamed(&mut self, work: &Work) {
-        let item = self.by_work.get(work).and_then(|id| self.items.get(id));
+        let item = self.find(work.name()).and_then(|id| self.items.get(&id));
         let Some(State::Out { hand_out }) = item.map(|item| item.state) else { return };
         if let Some((epoch, _)) = self.hand_outs.get(&hand_out).and_then(|out| out.out) {
             self.spoilt(hand_out, work, epoch);
@@ -410,12 +443,6 @@ impl Matcher {
     pub(super) fn waited(&self, hand_out: HandOutId) -> Option<Duration> {
         let item = self.items.get(&self.current(hand_out)?)?;
         Some(self.now.saturating_sub(item.offered))
-    }
-
-    /// Time since delivery; `None` if there is no such delivery.
-    pub(super) fn held_for(&self, hand_out: HandOutId, work: &Work, epoch: Epoch) -> Option<Duration> {
-        let (_, since) = self.hand_outs.get(&hand_out).filter(|_| self.is(hand_out, work, epoch))?.out?;
-        Some(self.now.saturating_sub(since))
     }
 
     // -- time
@@ -475,8 +502,7 @@ impl Matcher {
             let max = self.options.turn_max.filter(|_| out.kind != Kind::Activity);
             out.out.zip(max).is_some_and(|((_, since), max)| since + max <= self.now)
         };
-        let slow: Vec<HandOutId> =
-            self.hand_outs.iter().filter(|(_, out)| slow(out)).map(|(id, _)| *id).collect();
+        let slow = self.hand_outs.ids_where(slow);
         for hand_out in slow {
             // The slot stays occupied, because the worker may still be running the item.
             let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
@@ -487,6 +513,15 @@ impl Matcher {
     }
 
     // -- internals
+
+    fn find(&self, work: WorkName<'_>) -> Option<ItemId> {
+        self.find_hashed(work, self.by_work.hash(work))
+    }
+
+    fn find_hashed(&self, work: WorkName<'_>, hash: WorkHash) -> Option<ItemId> {
+        self.by_work
+            .find(hash, work.position, |id| self.items.get(id).is_some_and(|item| item.work.name() == work))
+    }
 
     /// The item whose newest hand-out this is, whatever its state.
     fn current(&self, hand_out: HandOutId) -> Option<ItemId> {
@@ -506,10 +541,14 @@ impl Matcher {
         (!answered).then_some(id)
     }
 
+    /// The delivery that a token describes. Its id alone may be from another node or process.
+    fn delivery(&self, hand_out: HandOutId, work: WorkName<'_>, epoch: Epoch) -> Option<&HandOut> {
+        let out = self.hand_outs.get(&hand_out)?;
+        (out.out?.0 == epoch && out.work.name() == work).then_some(out)
+    }
+
     fn is(&self, hand_out: HandOutId, work: &Work, epoch: Epoch) -> bool {
-        self.hand_outs
-            .get(&hand_out)
-            .is_some_and(|out| *out.work == *work && out.out.is_some_and(|(of, _)| of == epoch))
+        self.delivery(hand_out, work.name(), epoch).is_some()
     }
 
     /// Redelivers at once, but with growing backoff after consecutive worker failures, so that a poison item
@@ -548,7 +587,9 @@ impl Matcher {
                     self.limits.activate(self.now);
                 }
                 if let Some(item) = self.items.get_mut(&id) {
-                    item.place = self.lanes.wait(lane, id, end, Flow::of(&item.work));
+                    // An instance has only one turn or batch.
+                    let flow = (item.work.kind() == Kind::Activity).then_some(item.hash);
+                    item.place = self.lanes.wait(lane, id, end, flow);
                 }
             }
         }
@@ -558,7 +599,9 @@ impl Matcher {
         let (Some(item), Some(stream)) = (self.items.get(&id), self.streams.get_mut(&stream_id)) else {
             return;
         };
-        *stream.used.of_mut(item.work.kind()) += 1;
+        let kind = item.work.kind();
+        *stream.used.of_mut(kind) += 1;
+        let is_full = !stream.has_slot(kind);
         let is_suspect =
             item.losses > 0 && self.lanes.key(item.lane).is_some_and(|(key, _)| key.is_isolated());
         let isolation = is_suspect.then(|| item.isolation_bound());
@@ -566,7 +609,9 @@ impl Matcher {
         if let Some(name) = &quota {
             self.acquire(name);
         }
-        self.mark(stream_id);
+        if is_full {
+            self.mark(stream_id);
+        }
         let Some(assignment) = self.begin_hand_out(id, stream_id, quota) else { return };
         match isolation {
             Some(bound) => self.isolate(assignment, bound),
@@ -580,10 +625,8 @@ impl Matcher {
         stream_id: StreamId,
         quota: Option<Arc<str>>,
     ) -> Option<Assignment> {
-        let hand_out = HandOutId(self.id());
         let item = self.items.get_mut(&id)?;
         let kind = item.work.kind();
-        item.state = State::Building { hand_out };
         item.attempts = item.attempts.saturating_add(1);
         let work = Arc::clone(&item.work);
         let goes_on = item.keeper.take() == Some(stream_id);
@@ -601,7 +644,8 @@ impl Matcher {
             timer: Timer::Queued,
             quota,
         };
-        self.hand_outs.insert(hand_out, out);
+        let hand_out = self.hand_outs.insert(out);
+        item.state = State::Building { hand_out };
         *self.handed_out.of_mut(kind) += 1;
         Some(Assignment { hand_out, stream: stream_id, partition, work, attempt, goes_on, timed_out: None })
     }
@@ -614,16 +658,20 @@ impl Matcher {
             self.release(name);
         }
         if let Some(stream) = self.streams.get_mut(&out.stream) {
+            let was_full = !stream.has_slot(out.kind);
             *stream.used.of_mut(out.kind) -= 1;
             stream.overdue -= u32::from(out.timer == Timer::Expired);
             stream.spare = stream.spare.min(stream.overdue);
             let is_shared = stream.at_once < u32::MAX;
-            self.mark(out.stream);
-            // Try other kinds first, so that one kind cannot starve them.
-            for kind in Kind::ALL.into_iter().filter(|kind| is_shared && *kind != out.kind) {
-                self.fill(out.stream, kind);
+            // Otherwise the worker is already marked as free, and nothing can be waiting for it.
+            if was_full || out.quota.is_some() || out.timer == Timer::Expired {
+                self.mark(out.stream);
+                // Try other kinds first, so that one kind cannot starve them.
+                for kind in Kind::ALL.into_iter().filter(|kind| is_shared && *kind != out.kind) {
+                    self.fill(out.stream, kind);
+                }
+                self.fill(out.stream, out.kind);
             }
-            self.fill(out.stream, out.kind);
         }
         if let Some(name) = &out.quota {
             self.match_quota(name);
@@ -653,7 +701,7 @@ impl Matcher {
 
     fn remove(&mut self, id: ItemId) {
         let Some(item) = self.items.remove(&id) else { return };
-        self.by_work.remove(&item.work);
+        self.by_work.remove(item.hash, item.work.name().position, id);
         self.restricted.remove(&id);
         match item.state {
             State::Waiting => self.lanes.withdraw(item.lane, item.place),

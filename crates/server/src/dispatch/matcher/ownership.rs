@@ -73,8 +73,9 @@ impl Matcher {
 
     /// Moves the selected items to their current lanes, and returns them with their states.
     fn move_lanes(&mut self, moves: impl Fn(&Item) -> bool) -> Vec<(ItemId, State)> {
-        let of = self.items.iter().filter(|(_, item)| moves(item));
-        let of: Vec<(ItemId, State)> = of.map(|(id, item)| (*id, item.state)).collect();
+        self.recent_lanes.clear();
+        let of = self.items.ids_where(moves).into_iter();
+        let of: Vec<(ItemId, State)> = of.filter_map(|id| Some((id, self.items.get(&id)?.state))).collect();
         let waited = of.iter().filter(|(_, state)| *state == State::Waiting);
         let waited: Vec<ItemId> = waited.map(|(id, _)| *id).collect();
         for item in waited.iter().filter_map(|id| self.items.get(id)) {

@@ -21,9 +21,10 @@ impl Matcher {
         if key.kind != Kind::Turn && key.version.is_empty() {
             return false;
         }
-        let mut others =
-            self.streams.iter().filter(|(id, other)| **id != stream && *other.limits.of(key.kind) > 0);
-        if !others.any(|(_, other)| self.lanes.is_for(lane, other.class)) {
+        let has_other = self.streams.iter().any(|(id, other)| {
+            id != stream && *other.limits.of(key.kind) > 0 && self.lanes.is_for(lane, other.class)
+        });
+        if !has_other {
             // All have rejected it, so after the backoff each gets another chance.
             for id in self.rejecting.keys().copied().collect::<Vec<_>>() {
                 self.reclassify(id, |taker| {

@@ -1,16 +1,14 @@
 //! Read-only diagnostics: total load, why an instance's work is waiting, and repeatedly abandoned items.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::time::Duration;
 
 use engine::id::InstanceId;
-use engine::partition::command::ActivityKey;
 
 use super::{Item, Matcher, State};
 use crate::dispatch::filter::Whose;
 use crate::dispatch::lanes::LaneKey;
-use crate::dispatch::offer::{Kind, PerKind, Work};
+use crate::dispatch::offer::{Kind, PerKind, WorkName};
 
 /// Maximum activities examined per instance.
 const ACTIVITIES_MAX: usize = 100;
@@ -95,14 +93,17 @@ impl Matcher {
 
     /// The status of each of an instance's items in the matcher.
     pub(in crate::dispatch) fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
-        let turn = self.by_work.get(&Work::Turn { instance: instance.clone() });
-        let text = instance.as_str();
-        let first = ActivityKey { instance: text.into(), ..ActivityKey::default() };
-        let from = Work::Activity { key: first };
-        let activities = self.by_work.range::<Work, _>((Bound::Included(&from), Bound::Unbounded));
-        let own = |work: &Work| matches!(work, Work::Activity { key } if key.instance == text);
-        let activities = activities.take_while(|(work, _)| own(work)).map(|(_, id)| id).take(ACTIVITIES_MAX);
-        turn.into_iter().chain(activities).filter_map(|id| self.standing(self.items.get(id)?)).collect()
+        let name = WorkName::turn(instance);
+        let turn = self.find(name).and_then(|id| self.items.get(&id));
+        let candidates =
+            self.by_work.candidates(self.by_work.hash(WorkName { kind: Kind::Activity, ..name }));
+        let activities: BTreeMap<_, &Item> = candidates
+            .filter_map(|id| self.items.get(&id))
+            .filter(|item| item.work.name().instance == name.instance)
+            .take(ACTIVITIES_MAX)
+            .map(|item| (item.work.name().position, item))
+            .collect();
+        turn.into_iter().chain(activities.into_values()).filter_map(|item| self.standing(item)).collect()
     }
 
     fn standing(&self, item: &Item) -> Option<ItemStatus> {

@@ -4,13 +4,12 @@
 //! and it has a free slot, it gets the next turn without the history. This is only a hint: the worker checks
 //! that it ran the preceding turn, and otherwise abandons the item.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::PartitionId;
 
 use super::{End, HandOutId, ItemId, Kind, LaneId, Matcher, State, StreamId};
-use crate::dispatch::offer::Work;
+use crate::dispatch::work_index::{WorkHash, shrink_if_sparse};
 
 /// How long a worker's cache entry is assumed to last.
 const KEPT_FOR: Duration = Duration::from_secs(60);
@@ -49,18 +48,19 @@ impl Matcher {
         let Some(item) = self.items.get(&id) else { return };
         if let (Some(stream), true) = (item.keeper, self.keepers.len() < KEPT_MAX) {
             let keeper = StickyWorker { stream, partition: item.partition, until: self.now + KEPT_FOR };
-            self.keepers.insert(Arc::clone(&item.work), keeper);
+            self.keepers.insert(item.hash, keeper);
         }
     }
 
     /// Removes and returns the sticky worker for this work.
-    pub(super) fn take_keeper(&mut self, work: &Work) -> Option<StreamId> {
-        self.keepers.remove(work).map(|keeper| keeper.stream)
+    pub(super) fn take_keeper(&mut self, work: WorkHash) -> Option<StreamId> {
+        self.keepers.remove(&work).map(|keeper| keeper.stream)
     }
 
     /// Drops sticky entries after a disconnect, leader change or expiry.
     pub(super) fn forget_keepers(&mut self, is_gone: impl Fn(&StickyWorker) -> bool) {
         self.keepers.retain(|_, keeper| !is_gone(keeper));
+        shrink_if_sparse(&mut self.keepers);
     }
 
     /// Whether a worker could be handed a turn of this lane now.

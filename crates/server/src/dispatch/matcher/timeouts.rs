@@ -54,7 +54,7 @@ impl Matcher {
         let delivered = self.hand_outs.iter().filter(|(_, out)| {
             out.kind == Kind::Activity && out.out.is_some() && out.timer != Timer::Expired
         });
-        let delivered: BTreeSet<_> = delivered.map(|(id, out)| (out.stream, out.sequence, *id)).collect();
+        let delivered: BTreeSet<_> = delivered.map(|(id, out)| (out.stream, out.sequence, id)).collect();
         let mut previous = NO_WORKER;
         let mut late = Vec::new();
         for (stream, _, hand_out) in delivered {

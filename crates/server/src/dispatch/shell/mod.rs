@@ -24,8 +24,8 @@ use self::delivery::SharedBacklog;
 use self::delivery::narrowing::Narrowing;
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
-use super::matcher::{AbandonedItem, Action, ItemStatus, Load, Matcher, WorkerCoverage};
-use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work};
+use super::matcher::{AbandonedItem, Action, Assignment, ItemStatus, Load, Matcher, WorkerCoverage};
+use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work, WorkName};
 use super::options::Options;
 use super::size::SizeLimit;
 use super::spans::HubTracer;
@@ -177,34 +177,27 @@ impl Dispatch {
         let mut inner = self.lock();
         inner.board.it_is(now);
         inner.board.offer(offer);
-        let mut grants = self.take_grants(&mut inner);
-        drop(inner);
-        // An offer is matched with nothing but itself, and nothing is removed by it.
-        debug_assert!(grants.len() <= 1, "an offer led to {} hand-outs", grants.len());
-        match grants.pop() {
-            Some(Do::Claim(grant)) => Some(grant),
-            Some(Do::Refill(_)) | None => None,
-        }
+        // An offer is matched with nothing but itself.
+        let grant = inner.board.take_assignment().map(|assignment| self.grant(&inner, assignment));
+        self.unlock(inner);
+        grant
     }
 
     /// A turn's completion was applied; called before that entry's effects are performed. An accepted
     /// turn is offered again by its partition if the inbox holds anything.
     pub fn turn_ended(&self, _partition: PartitionId, instance: &InstanceId, ended: Ended) {
-        let work = Work::Turn { instance: instance.clone() };
-        self.change(|board| board.ended(&work, ended));
+        self.change(|board| board.ended(WorkName::turn(instance), ended));
     }
 
     /// An activity's completion was applied.
     pub fn activity_ended(&self, key: &ActivityKey, ended: Ended) {
-        let work = Work::Activity { key: key.clone() };
-        self.change(|board| board.ended(&work, ended));
+        self.change(|board| board.ended(WorkName::activity(key), ended));
     }
 
     /// An entity batch's completion was applied. An accepted one is followed by another offer if the
     /// mailbox holds anything.
     pub fn batch_ended(&self, entity: &EntityId, ended: Ended) {
-        let work = Work::Batch { entity: entity.clone() };
-        self.change(|board| board.ended(&work, ended));
+        self.change(|board| board.ended(WorkName::batch(entity.as_instance()), ended));
     }
 
     /// A partition's log says who owns it from now on.
@@ -312,38 +305,39 @@ impl Dispatch {
         if !inner.closed {
             inner.routes.insert(id, Route { sender, backlog: backlog.clone(), past, size, node });
         }
-        let grants = self.take_grants(&mut inner);
-        drop(inner);
-        self.perform(grants);
+        self.unlock(inner);
         WorkerStream { dispatch: self.clone(), id, receiver, backlog }
     }
 
     /// A worker's answer has arrived: its slot is free for the next item. Until the partition has
     /// spoken, or [`Self::unanswered`] says that it will not, the work is not handed out again.
     pub fn answered(&self, token: &Token) {
-        let work = token.work();
-        let now = self.0.measure.clock.monotonic();
-        let mut held = None;
-        self.change(|board| {
-            board.it_is(now);
-            held = board.held_for(token.hand_out, &work, token.epoch);
-            board.answered(token.hand_out, &work, token.epoch);
-        });
-        if let Some(held) = held {
-            let metrics = &self.0.measure.metrics;
-            let seconds = match work.kind() {
+        self.answered_all([token]);
+    }
+
+    /// [`Self::answered`] for many tokens under one lock. The iterator must not call dispatch.
+    pub fn answered_all<'a>(&self, tokens: impl IntoIterator<Item = &'a Token>) {
+        let Measure { clock, metrics, .. } = &self.0.measure;
+        let now = clock.monotonic();
+        let mut inner = self.lock();
+        inner.board.it_is(now);
+        for token in tokens {
+            let work = token.work_name();
+            let Some(held) = inner.board.answered(token.hand_out, work, token.epoch) else { continue };
+            let seconds = match work.kind {
                 Kind::Turn => &metrics.turn_seconds,
                 Kind::Activity => &metrics.activity_seconds,
                 Kind::Batch => &metrics.batch_seconds,
             };
             seconds.observe(held.as_secs_f64());
         }
+        self.unlock(inner);
     }
 
     /// The other node that the worker is connected to which has not answered this yet.
     pub fn holder(&self, token: &Token) -> Option<NodeId> {
         let inner = self.lock();
-        let stream = inner.board.holder(token.hand_out, &token.work(), token.epoch)?;
+        let stream = inner.board.holder(token.hand_out, token.work_name(), token.epoch)?;
         inner.routes.get(&stream)?.node
     }
 
@@ -456,27 +450,38 @@ impl Dispatch {
     fn change<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {
         let mut inner = self.lock();
         let result = step(&mut inner.board);
-        let grants = self.take_grants(&mut inner);
-        drop(inner);
-        self.perform(grants);
+        self.unlock(inner);
         result
     }
 
-    fn take_grants(&self, inner: &mut Inner) -> Vec<Do> {
-        inner.board.due().inspect(|_| self.0.measure.alarm.notify_one());
-        let actions = inner.board.take_actions();
-        let hub_limit = inner.board.item_bytes_max();
-        let grant = |action| match action {
-            Action::Assign(assignment) => {
-                let route = inner.routes.get(&assignment.stream).cloned();
-                Do::Claim(Grant { dispatch: self.clone(), assignment, route, hub_limit, open: true })
-            }
-            Action::Refill(partition) => Do::Refill(partition),
-        };
-        actions.into_iter().map(grant).collect()
+    /// Ends a matcher step. Every change must be followed by this.
+    fn unlock(&self, inner: MutexGuard<'_, Inner>) {
+        let is_due = inner.board.due().is_some();
+        if inner.board.has_actions() {
+            self.perform(inner);
+        } else {
+            drop(inner);
+        }
+        if is_due {
+            self.0.measure.alarm.notify_one();
+        }
     }
 
-    fn perform(&self, todo: Vec<Do>) {
+    fn grant(&self, inner: &Inner, assignment: Assignment) -> Grant {
+        let (route, hub_limit) =
+            (inner.routes.get(&assignment.stream).cloned(), inner.board.item_bytes_max());
+        Grant { dispatch: self.clone(), assignment, route, hub_limit, open: true }
+    }
+
+    /// Releases the lock and executes the matcher's actions.
+    fn perform(&self, mut inner: MutexGuard<'_, Inner>) {
+        let actions = inner.board.take_actions();
+        let prepare = |action| match action {
+            Action::Assign(assignment) => Do::Claim(self.grant(&inner, assignment)),
+            Action::Refill(partition) => Do::Refill(partition),
+        };
+        let todo: Vec<Do> = actions.into_iter().map(prepare).collect();
+        drop(inner);
         for action in todo {
             match action {
                 Do::Claim(grant) => grant.claim(),
@@ -489,9 +494,7 @@ impl Dispatch {
         let mut inner = self.lock();
         inner.routes.remove(&id);
         inner.board.disconnect(id);
-        let grants = self.take_grants(&mut inner);
-        drop(inner);
-        self.perform(grants);
+        self.unlock(inner);
     }
 }
 

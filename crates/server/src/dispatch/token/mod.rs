@@ -11,7 +11,7 @@ use engine::partition::command::{ActivityKey, TokenEpoch};
 use engine::time::Timestamp;
 
 use super::matcher::HandOutId;
-use super::offer::Work;
+use super::offer::{Kind, Work, WorkName};
 use crate::hex;
 
 const VERSION: u8 = 1;
@@ -122,6 +122,18 @@ impl Token {
                 },
             },
             Task::Batch { .. } => Work::Batch { entity: self.entity() },
+        }
+    }
+
+    pub(super) fn work_name(&self) -> WorkName<'_> {
+        match self.task {
+            Task::Turn { .. } => WorkName::turn(&self.instance),
+            Task::Activity { scheduled_by, ordinal, .. } => WorkName {
+                kind: Kind::Activity,
+                position: (scheduled_by.term, scheduled_by.index, ordinal),
+                instance: self.instance.as_str(),
+            },
+            Task::Batch { .. } => WorkName::batch(&self.instance),
         }
     }
 

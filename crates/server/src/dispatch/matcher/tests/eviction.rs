@@ -126,7 +126,7 @@ fn what_has_ended_meanwhile_makes_room() {
     for number in 0..20 {
         let work = turn(&format!("nobodys-{number}"));
         full.open.remove(&work);
-        full.table.board.ended(&work, Ended::Accepted);
+        full.table.board.ended(work.name(), Ended::Accepted);
         full.perform();
     }
     assert_eq!(full.table.board.items.len(), 10, "those that had found no room");

@@ -96,8 +96,8 @@ impl Table {
     }
 
     fn answer(&mut self, assignment: &Assignment, ended: Ended) {
-        self.board.answered(assignment.hand_out, &assignment.work, epoch(1));
-        self.board.ended(&assignment.work, ended);
+        self.board.answered(assignment.hand_out, assignment.work.name(), epoch(1));
+        self.board.ended(assignment.work.name(), ended);
     }
 
     fn abandon(&mut self, assignment: &Assignment) {
@@ -128,8 +128,15 @@ impl Matcher {
             *handed_out.of_mut(out.kind) += 1;
         }
         assert_eq!(handed_out, self.handed_out);
-        for (id, stream) in &self.streams {
-            assert_eq!(used.get(id).copied().unwrap_or_default(), stream.used, "slots of {id:?}");
+        for (id, stream) in self.streams.iter() {
+            for kind in Kind::ALL {
+                assert_eq!(
+                    self.lanes.is_marked(stream.class, id, kind),
+                    stream.has_slot(kind),
+                    "{kind:?} of {id:?}"
+                );
+            }
+            assert_eq!(used.get(&id).copied().unwrap_or_default(), stream.used, "slots of {id:?}");
             assert!(
                 stream.used.turns <= stream.limits.turns
                     && stream.used.activities <= stream.limits.activities
@@ -150,6 +157,25 @@ fn an_offer_goes_to_a_free_worker_at_once() {
     assert_eq!(table.one().attempt, 1);
     table.offer(&activity("a", 0));
     assert_eq!(*table.one().work, activity("a", 0));
+}
+
+#[test]
+fn an_instances_activities_are_deduplicated_and_reported_in_order() {
+    let mut table = Table::new();
+    for ordinal in [2, 0, 1, 2, 0] {
+        table.board.offer(named(activity("a", ordinal), &ordinal.to_string(), ""));
+    }
+    table.offer(&turn("a"));
+    table.offer(&activity("b", 0));
+    let instance = InstanceId::parse("a").expect("an id");
+    let names = |table: &Table| -> Vec<String> {
+        table.board.standings(&instance).into_iter().map(|item| item.name).collect()
+    };
+    assert_eq!(names(&table), ["n", "0", "1", "2"]);
+    table.board.ended(activity("a", 2).name(), Ended::Accepted);
+    table.board.offer(named(activity("a", 1), "1", ""));
+    assert_eq!(names(&table), ["n", "0", "1"]);
+    table.board.check();
 }
 
 #[test]
@@ -186,7 +212,7 @@ fn an_answer_frees_its_slot_before_it_is_applied() {
     table.offer(&turn("a"));
     let first = table.one();
     table.offer(&turn("b"));
-    table.board.answered(first.hand_out, &first.work, epoch(1));
+    table.board.answered(first.hand_out, first.work.name(), epoch(1));
     assert_eq!(table.works(), [turn("b")]);
     table.offer(&turn("a"));
     assert_eq!(table.works(), [], "the turn of a is still being applied");
@@ -202,7 +228,7 @@ fn a_refused_late_answer_leaves_the_present_hand_out_alone() {
     table.board.disconnect(first);
     let present = table.one();
     assert_eq!(present.attempt, 2);
-    table.board.ended(&turn("a"), Ended::Refused);
+    table.board.ended(turn("a").name(), Ended::Refused);
     table.offer(&turn("a"));
     assert_eq!(table.works(), [], "it is still out");
     table.answer(&present, Ended::Accepted);
@@ -219,7 +245,7 @@ fn an_accepted_late_answer_ends_the_present_hand_out_too() {
     table.worker(2, 0);
     table.board.disconnect(first);
     let present = table.one();
-    table.board.ended(&turn("a"), Ended::Accepted);
+    table.board.ended(turn("a").name(), Ended::Accepted);
     table.offer(&turn("a"));
     let next = table.one();
     table.answer(&present, Ended::Refused);
@@ -259,7 +285,7 @@ fn an_answer_that_arrived_survives_its_worker() {
     let dying = table.worker(1, 0);
     table.offer(&turn("a"));
     let out = table.one();
-    table.board.answered(out.hand_out, &out.work, epoch(1));
+    table.board.answered(out.hand_out, out.work.name(), epoch(1));
     table.board.disconnect(dying);
     table.worker(1, 0);
     assert_eq!(table.works(), []);
@@ -413,8 +439,8 @@ fn a_slow_turn_goes_to_another_worker_and_the_slow_one_keeps_its_slot() {
     let moved = table.taken();
     assert!(moved.iter().all(|out| out.stream == other));
     assert_eq!(moved.len(), 2);
-    table.board.answered(taken[0].hand_out, &taken[0].work, epoch(1));
-    table.board.ended(&turn("a"), Ended::Accepted);
+    table.board.answered(taken[0].hand_out, taken[0].work.name(), epoch(1));
+    table.board.ended(turn("a").name(), Ended::Accepted);
     table.offer(&turn("c"));
     assert_eq!(table.one().stream, slow);
 }
@@ -426,8 +452,8 @@ fn an_answer_of_another_epoch_or_about_other_work_frees_no_slot() {
     table.offer(&turn("a"));
     table.offer(&turn("b"));
     let out = table.one();
-    table.board.answered(out.hand_out, &out.work, epoch(2));
-    table.board.answered(out.hand_out, &turn("b"), epoch(1));
+    table.board.answered(out.hand_out, out.work.name(), epoch(2));
+    table.board.answered(out.hand_out, turn("b").name(), epoch(1));
     table.board.abandoned(out.hand_out, &out.work, epoch(2));
     assert_eq!(table.works(), []);
     table.answer(&out, Ended::Accepted);
@@ -449,7 +475,7 @@ fn a_partition_that_stops_leading_is_forgotten_and_others_are_not() {
     table.board.reset(HOME);
     table.board.check();
     assert_eq!(table.works(), [], "the worker is still busy with what it got");
-    table.board.answered(out.hand_out, &out.work, epoch(1));
+    table.board.answered(out.hand_out, out.work.name(), epoch(1));
     assert_eq!(table.works(), [turn("there")]);
     table.offer(&turn("out"));
     table.worker(1, 0);
@@ -548,7 +574,9 @@ fn random_walk(seed: u64) {
                     out.swap_remove(usize::try_from(dice.roll(out.len() as u64)).expect("small"));
                 match dice.roll(4) {
                     0 => table.abandon(&held),
-                    1 => table.board.answered(held.hand_out, &held.work, epoch(1)),
+                    1 => {
+                        table.board.answered(held.hand_out, held.work.name(), epoch(1));
+                    }
                     _ => {
                         table.answer(&held, Ended::Accepted);
                         open.remove(&*held.work);

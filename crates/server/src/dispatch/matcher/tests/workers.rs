@@ -297,7 +297,7 @@ fn an_answer_that_the_partition_cannot_use_is_handed_out_again() {
     table.worker(1, 0);
     table.offer(&turn("a"));
     let out = table.one();
-    table.board.answered(out.hand_out, &out.work, epoch(1));
+    table.board.answered(out.hand_out, out.work.name(), epoch(1));
     table.board.spoilt(out.hand_out, &out.work, epoch(1));
     table.wait(200);
     assert_eq!(table.one().attempt, 2);
@@ -324,8 +324,8 @@ fn a_late_answer_that_is_refused_does_not_take_the_work_along_whose_own_answer_g
     table.worker(1, 0);
     table.offer(&turn("a"));
     let present = table.one();
-    table.board.answered(present.hand_out, &present.work, epoch(1));
-    table.board.ended(&turn("a"), Ended::Refused);
+    table.board.answered(present.hand_out, present.work.name(), epoch(1));
+    table.board.ended(turn("a").name(), Ended::Refused);
     table.board.unanswered(present.hand_out, &present.work);
     assert_eq!(table.one().attempt, 2);
 }
