@@ -9,7 +9,7 @@ use super::executor::EffectExecutor;
 use super::mailbox::Admitted;
 use super::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
 use super::runner::handle::RunnerHandle;
-use crate::dispatch::{Grant, Work};
+use crate::dispatch::Grant;
 
 /// More mail than a runner that works ever has.
 const FLOOD: usize = 1 << 18;
@@ -65,9 +65,7 @@ pub enum Delivery {
     Claim {
         /// The partition's runner slot.
         slot: u64,
-        /// What was offered.
-        work: Work,
-        /// Where it may go.
+        /// The work and its worker.
         grant: Grant,
     },
     /// See [`Partition::is_spare`].
@@ -210,8 +208,8 @@ impl Address {
     }
 
     /// Claims offered work for a worker that is free now.
-    pub fn claim(&self, work: Work, grant: Grant) {
-        self.tray.post(Delivery::Claim { slot: self.slot, work, grant });
+    pub fn claim(&self, grant: Grant) {
+        self.tray.post(Delivery::Claim { slot: self.slot, grant });
     }
 
     /// Compares the replica with its leader, and reports whether it [is

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::id::{HubId, NodeId, PartitionId};
 
 use super::route::Route;
-use crate::dispatch::{Claims, Dispatch, Grant, Work};
+use crate::dispatch::{Claims, Dispatch, Grant};
 use crate::partition::address::Address;
 use crate::partition::core::Halt;
 use crate::partition::executor::{HubLinks, PartitionRoute};
@@ -67,11 +67,11 @@ fn route(routes: &[Route], partition: PartitionId) -> Option<&Route> {
 }
 
 impl Claims for Claimed {
-    fn claim(&self, partition: PartitionId, work: Work, grant: Grant) {
+    fn claim(&self, partition: PartitionId, grant: Grant) {
         let mut grant = Some(grant);
         let claim = |address: &Address| {
             if let Some(grant) = grant.take() {
-                address.claim(work, grant);
+                address.claim(grant);
             }
         };
         route(&self.0, partition).and_then(|route| route.at_home(claim));

@@ -457,7 +457,7 @@ mod tests {
     struct NoClaims;
 
     impl Claims for NoClaims {
-        fn claim(&self, _partition: PartitionId, _work: dispatch::Work, grant: Grant) {
+        fn claim(&self, _partition: PartitionId, grant: Grant) {
             grant.nothing();
         }
 

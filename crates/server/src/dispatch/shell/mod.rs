@@ -13,15 +13,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use engine::catalog::LeasePolicy;
 use engine::id::{EntityId, HubId, InstanceId, LeaseEpoch, NodeId, PartitionId};
 use engine::partition::command::ActivityKey;
 use platform::clock::Clock;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 
-use self::delivery::SharedBacklog;
 use self::delivery::narrowing::Narrowing;
+use self::delivery::route::Route;
 use super::filter::{Filter, Taker, Whose};
 use super::lanes::StreamId;
 use super::matcher::{AbandonedItem, Action, Assignment, ItemStatus, Load, Matcher, WorkerCoverage};
@@ -39,7 +38,7 @@ use crate::transport::frame::WORK_BYTES_MAX;
 /// partition's runner: implementations only post to the partition's mailbox.
 pub trait Claims: Send + Sync + std::fmt::Debug {
     /// A worker has a free slot for work that was offered: build it and deliver the grant.
-    fn claim(&self, partition: PartitionId, work: Work, grant: Grant);
+    fn claim(&self, partition: PartitionId, grant: Grant);
     /// Asks a partition to offer all outstanding work again, after a full matcher dropped some. Duplicates
     /// are recognised.
     fn refill(&self, partition: PartitionId);
@@ -93,19 +92,8 @@ impl Measure {
 struct Inner {
     board: Matcher,
     narrowing: Narrowing,
-    routes: BTreeMap<StreamId, Route>,
+    routes: BTreeMap<StreamId, Arc<Route>>,
     closed: bool,
-}
-
-/// The way to a worker.
-#[derive(Debug, Clone)]
-struct Route {
-    sender: mpsc::Sender<Bytes>,
-    backlog: SharedBacklog,
-    past: Past,
-    size: SizeLimit,
-    /// The node that the worker is connected to, if it is another.
-    node: Option<NodeId>,
 }
 
 /// What a worker said when it connected.
@@ -263,15 +251,12 @@ impl Dispatch {
 
     /// A worker is there; it leaves when the stream is dropped.
     pub fn connect(&self, worker: Worker) -> WorkerStream {
-        let slots = self.slots(&worker);
-        let places = slots.turns.saturating_add(slots.activities).saturating_add(slots.batches);
-        self.connect_with(worker, slots, (places, None))
+        self.connect_with(worker, None)
     }
 
     /// A worker that is connected to another node, with its share of the slots, which may change.
     pub fn connect_far(&self, worker: Worker, node: NodeId) -> WorkerStream {
-        let slots = self.slots(&worker);
-        self.connect_with(worker, slots, (self.0.options.slots_max.saturating_mul(3), Some(node)))
+        self.connect_with(worker, Some(node))
     }
 
     /// The slots that a worker gets which asks for these.
@@ -284,29 +269,26 @@ impl Dispatch {
         }
     }
 
-    /// Each slot has at most one item in flight, so the channel is never full.
-    fn connect_with(
-        &self,
-        worker: Worker,
-        slots: PerKind<u32>,
-        (places, node): (u32, Option<NodeId>),
-    ) -> WorkerStream {
+    fn connect_with(&self, worker: Worker, node: Option<NodeId>) -> WorkerStream {
+        let slots = self.slots(&worker);
         let Worker { filter, past, site, app, at_once, item_bytes_max, slots: _ } = worker;
         let size = SizeLimit {
             declared: item_bytes_max.map(|bytes| bytes as usize),
             transport: node.map(|_| WORK_BYTES_MAX),
             streams_history: past != Past::Inline,
         };
-        let (sender, receiver) = mpsc::channel(usize::try_from(places).unwrap_or(1).max(1));
-        let backlog = SharedBacklog::default();
+        let route = Arc::new(Route::new(past, size, node));
         let mut inner = self.lock();
         let taker = Taker { size, ..Taker::new(filter, site, app) };
         let id = inner.board.connect(taker, slots, at_once);
-        if !inner.closed {
-            inner.routes.insert(id, Route { sender, backlog: backlog.clone(), past, size, node });
+        if inner.closed {
+            // It has no grants yet, so this does not call the matcher.
+            route.close();
+        } else {
+            inner.routes.insert(id, Arc::clone(&route));
         }
         self.unlock(inner);
-        WorkerStream { dispatch: self.clone(), id, receiver, backlog }
+        WorkerStream { dispatch: self.clone(), id, route }
     }
 
     /// A worker's answer has arrived: its slot is free for the next item. Until the partition has
@@ -380,7 +362,7 @@ impl Dispatch {
         inner.closed = true;
         let routes = std::mem::take(&mut inner.routes);
         drop(inner);
-        routes.into_values().for_each(|route| route.backlog.end());
+        routes.into_values().for_each(|route| route.close());
     }
 
     /// Takes workers again.

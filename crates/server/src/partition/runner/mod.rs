@@ -245,13 +245,13 @@ impl Runner {
                 resident.hear(Event::Questioned { question: *question, ticket }, now);
                 Some(slot)
             }
-            Delivery::Claim { slot, work, grant } => match enter(residents, slot) {
+            Delivery::Claim { slot, grant } => match enter(residents, slot) {
                 None => {
                     grant.nothing();
                     None
                 }
                 Some(resident) => {
-                    resident.outside.hand_out(&mut resident.partition, &work, grant, now);
+                    resident.outside.hand_out(&mut resident.partition, &grant.work(), grant, now);
                     Some(slot)
                 }
             },

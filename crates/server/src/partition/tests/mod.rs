@@ -340,7 +340,7 @@ fn instances_that_wait_take_memory_up_to_a_bound_and_none_once_they_are_in_the_t
 struct NoClaims;
 
 impl Claims for NoClaims {
-    fn claim(&self, _: PartitionId, _: Work, grant: Grant) {
+    fn claim(&self, _: PartitionId, grant: Grant) {
         grant.nothing();
     }
 

@@ -33,9 +33,13 @@ impl<G> Backlog<G> {
         Self { bytes: 0, reading: Reading::KeepsUp, waiting: Vec::new() }
     }
 
+    pub(super) fn has_room(&self) -> bool {
+        self.waiting.is_empty() && self.is_below(BACKLOG_BYTES_MAX)
+    }
+
     /// The grant, if its item is to be built now.
     pub(super) fn admit(&mut self, grant: G) -> Option<G> {
-        if self.waiting.is_empty() && self.is_below(BACKLOG_BYTES_MAX) {
+        if self.has_room() {
             return Some(grant);
         }
         self.waiting.push(grant);

@@ -2,57 +2,24 @@
 
 pub(super) mod backlog;
 pub(super) mod narrowing;
+pub(super) mod route;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use engine::partition::command::Command;
 use engine::partition::view::TurnBudget;
-use tokio::sync::mpsc::{self, error::TrySendError};
 
-use self::backlog::{Backlog, Reading};
-use super::{Dispatch, Route};
+use self::backlog::Reading;
+use self::route::Route;
+use super::Dispatch;
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::matcher::Assignment;
 use crate::dispatch::offer::{Kind, PerKind, Work};
 use crate::dispatch::token::Token;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};
-
-/// The backlog of one worker. Clones are the same one. No grant is dropped or claimed under its lock.
-#[derive(Clone)]
-pub(super) struct SharedBacklog(Arc<Mutex<Backlog<Grant>>>);
-
-impl Default for SharedBacklog {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(Backlog::new())))
-    }
-}
-
-impl std::fmt::Debug for SharedBacklog {
-    /// Without its grants, each of which names it again.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SharedBacklog").finish_non_exhaustive()
-    }
-}
-
-impl SharedBacklog {
-    fn lock(&self) -> MutexGuard<'_, Backlog<Grant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn claim_after(&self, change: impl FnOnce(&mut Backlog<Grant>) -> Vec<Grant>) {
-        let released = change(&mut self.lock());
-        released.into_iter().for_each(Grant::claim);
-    }
-
-    /// The stream ends, which grants that wait would keep open.
-    pub(super) fn end(&self) {
-        let released = self.lock().is(Reading::Gone);
-        drop(released);
-    }
-}
 
 /// A worker's free slot, reserved for one item. Dropped without a word, the item waits for the next
 /// try.
@@ -61,7 +28,7 @@ pub struct Grant {
     pub(super) dispatch: Dispatch,
     pub(super) assignment: Assignment,
     /// `None`: the worker has gone, or dispatch is closed.
-    pub(super) route: Option<Route>,
+    pub(super) route: Option<Arc<Route>>,
     /// The hub's work item limit.
     pub(super) hub_limit: usize,
     pub(super) open: bool,
@@ -87,14 +54,16 @@ impl Grant {
 
     /// Has its partition build the work.
     pub(super) fn claim(self) {
-        let (dispatch, work) = (self.dispatch.clone(), Work::clone(&self.assignment.work));
-        dispatch.0.claims.claim(self.assignment.partition, work, self);
+        let dispatch = self.dispatch.clone();
+        dispatch.0.claims.claim(self.assignment.partition, self);
     }
 
     /// To be asked before the work is built. `None`: its worker has enough to read, and it is claimed again later.
     pub fn when_read(self) -> Option<Self> {
-        let Some(backlog) = self.route.as_ref().map(|route| route.backlog.clone()) else { return Some(self) };
-        backlog.lock().admit(self)
+        let Some(route) = self.route.as_ref().filter(|route| !route.has_room()).cloned() else {
+            return Some(self);
+        };
+        route.admit(self)
     }
 
     /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
@@ -140,15 +109,7 @@ impl Grant {
             }
         };
         if let (true, Some(route)) = (self.hand_out(&item, &token, item.is_kept(past)), &self.route) {
-            // Gone: the stream's end takes the item back. Full: cannot be, see `connect`.
-            match route.sender.try_reserve() {
-                Ok(place) => {
-                    route.backlog.lock().sent(bytes.len());
-                    place.send(bytes);
-                }
-                Err(TrySendError::Full(())) => self.dispatch.abandoned(&token),
-                Err(TrySendError::Closed(())) => {}
-            }
+            route.send(bytes);
         }
         None
     }
@@ -203,15 +164,13 @@ impl Drop for Grant {
 pub struct WorkerStream {
     pub(super) dispatch: Dispatch,
     pub(super) id: StreamId,
-    pub(super) receiver: mpsc::Receiver<Bytes>,
-    pub(super) backlog: SharedBacklog,
+    pub(super) route: Arc<Route>,
 }
 
 impl WorkerStream {
     /// The next encoded `WorkItem`; `None` once dispatch is closed.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        let item = ready!(self.receiver.poll_recv(context));
-        Poll::Ready(item.inspect(|item| self.backlog.claim_after(|backlog| backlog.read(item.len()))))
+        self.route.poll_next(context)
     }
 
     /// Whether its worker has answered all that it was handed.
@@ -221,7 +180,7 @@ impl WorkerStream {
 
     /// Its worker's slots.
     pub fn slots(&self) -> Slots {
-        Slots { dispatch: self.dispatch.clone(), id: self.id, backlog: self.backlog.clone() }
+        Slots { dispatch: self.dispatch.clone(), id: self.id, route: Arc::clone(&self.route) }
     }
 }
 
@@ -230,7 +189,7 @@ impl WorkerStream {
 pub struct Slots {
     dispatch: Dispatch,
     id: StreamId,
-    backlog: SharedBacklog,
+    route: Arc<Route>,
 }
 
 impl Slots {
@@ -241,7 +200,7 @@ impl Slots {
 
     /// What the node that it is connected to says of it.
     pub fn is(&self, reading: Reading) {
-        self.backlog.claim_after(|backlog| backlog.is(reading));
+        self.route.set_reading(reading);
     }
 
     /// It has so many from now on, at most as many as it was connected with, or is allowed.
@@ -253,6 +212,6 @@ impl Slots {
 impl Drop for WorkerStream {
     fn drop(&mut self) {
         self.dispatch.disconnect(self.id);
-        self.backlog.end();
+        self.route.close();
     }
 }
