@@ -3,7 +3,7 @@
 //! An offer holds only names and ids, because a hundred thousand may be queued. The payload is built when a
 //! worker has a free slot.
 
-use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::id::{EntityId, InstanceId, PartitionId, Text};
 use engine::partition::command::ActivityKey;
 
 /// One piece of work that a worker can do.
@@ -87,9 +87,9 @@ pub struct Offer {
     pub partition: PartitionId,
     pub work: Work,
     /// The name of the orchestration, activity or entity.
-    pub name: String,
+    pub name: Text,
     /// Its version; an activity without one has its orchestration's. Empty: none.
-    pub version: String,
+    pub version: Text,
 }
 
 /// What the partition said to a completion.

@@ -238,15 +238,15 @@ impl EffectExecutor {
             // The catalog has no work, no peers and no watchers.
             (_, None) => {}
             (Perform::OfferTurn { instance, name, version }, Some(hub)) => {
-                let (work, name, version) = (Work::Turn { instance }, name.into(), version.into());
+                let work = Work::Turn { instance };
                 self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
             }
             (Perform::OfferActivity { activity, name, version }, Some(hub)) => {
-                let (work, name, version) = (Work::Activity { key: activity }, name.into(), version.into());
+                let work = Work::Activity { key: activity };
                 self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
             }
             (Perform::OfferBatch(entity), Some(hub)) => {
-                let (name, version) = (entity.name().to_owned(), String::new());
+                let (name, version) = (entity.name().into(), "".into());
                 let work = Work::Batch { entity };
                 self.offer(hub, partition, Offer { partition: self.partition, work, name, version }, now);
             }

@@ -12,7 +12,6 @@ use engine::time::Timestamp;
 
 use super::matcher::HandOutId;
 use super::offer::{Kind, Work, WorkName};
-use crate::hex;
 
 const VERSION: u8 = 1;
 const KIND_TURN: u8 = 1;
@@ -149,42 +148,9 @@ impl Token {
 
     /// The token as text, signed.
     pub fn sign(&self, key: &TokenKey) -> String {
-        let mut out = Vec::with_capacity(160);
-        out.push(VERSION);
-        out.extend_from_slice(&key.id.to_be_bytes());
-        put(&mut out, u64::from(self.hub.0));
-        put(&mut out, u64::from(self.partition.0));
-        put(&mut out, self.epoch.lineage.0);
-        put(&mut out, self.epoch.lease.0);
-        put(&mut out, self.epoch.term);
-        put_bytes(&mut out, self.instance.as_str().as_bytes());
-        put_execution(&mut out, &self.execution);
-        match self.task {
-            Task::Turn { turn, delivered, started_at } => {
-                out.push(KIND_TURN);
-                put(&mut out, turn);
-                put(&mut out, u64::from(delivered));
-                out.extend_from_slice(&started_at.seconds().to_be_bytes());
-                out.extend_from_slice(&started_at.nanos().to_be_bytes());
-            }
-            Task::Activity { scheduled_by, ordinal, task } => {
-                out.push(KIND_ACTIVITY);
-                put(&mut out, scheduled_by.term);
-                put(&mut out, scheduled_by.index);
-                put(&mut out, u64::from(ordinal));
-                out.extend_from_slice(&task.to_be_bytes());
-            }
-            Task::Batch { turn, delivered } => {
-                out.push(KIND_BATCH);
-                put(&mut out, turn);
-                put(&mut out, u64::from(delivered));
-            }
-        }
-        put(&mut out, u64::from(self.attempt));
-        put(&mut out, self.hand_out.0);
-        let mac = mac(key, &out);
-        out.extend_from_slice(&mac);
-        BASE64_URL_SAFE_NO_PAD.encode(&out)
+        let Self { hub, partition, epoch, task, attempt, hand_out, .. } = *self;
+        let (instance, execution) = (self.instance.as_str(), self.execution.as_str());
+        TokenRef { hub, partition, epoch, instance, execution, task, attempt, hand_out }.sign(key)
     }
 
     /// Reads a token that a worker sent back to `hub`. Everything must be as we would write it.
@@ -258,6 +224,66 @@ impl Token {
     }
 }
 
+/// A [`Token`] that borrows its ids from the work item.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TokenRef<'a> {
+    pub(super) hub: HubId,
+    pub(super) partition: PartitionId,
+    pub(super) epoch: Epoch,
+    pub(super) instance: &'a str,
+    pub(super) execution: &'a str,
+    pub(super) task: Task,
+    pub(super) attempt: u32,
+    pub(super) hand_out: HandOutId,
+}
+
+impl TokenRef<'_> {
+    pub(super) fn to_token(self) -> Token {
+        let Self { hub, partition, epoch, instance, execution, task, attempt, hand_out } = self;
+        let instance = InstanceId::parse(instance).expect("an instance id was parsed before it was stored");
+        Token { hub, partition, epoch, instance, execution: execution.to_owned(), task, attempt, hand_out }
+    }
+
+    pub(super) fn sign(&self, key: &TokenKey) -> String {
+        let mut out = Vec::with_capacity(160);
+        out.push(VERSION);
+        out.extend_from_slice(&key.id.to_be_bytes());
+        put(&mut out, u64::from(self.hub.0));
+        put(&mut out, u64::from(self.partition.0));
+        put(&mut out, self.epoch.lineage.0);
+        put(&mut out, self.epoch.lease.0);
+        put(&mut out, self.epoch.term);
+        put_bytes(&mut out, self.instance.as_bytes());
+        put_execution(&mut out, self.execution);
+        match self.task {
+            Task::Turn { turn, delivered, started_at } => {
+                out.push(KIND_TURN);
+                put(&mut out, turn);
+                put(&mut out, u64::from(delivered));
+                out.extend_from_slice(&started_at.seconds().to_be_bytes());
+                out.extend_from_slice(&started_at.nanos().to_be_bytes());
+            }
+            Task::Activity { scheduled_by, ordinal, task } => {
+                out.push(KIND_ACTIVITY);
+                put(&mut out, scheduled_by.term);
+                put(&mut out, scheduled_by.index);
+                put(&mut out, u64::from(ordinal));
+                out.extend_from_slice(&task.to_be_bytes());
+            }
+            Task::Batch { turn, delivered } => {
+                out.push(KIND_BATCH);
+                put(&mut out, turn);
+                put(&mut out, u64::from(delivered));
+            }
+        }
+        put(&mut out, u64::from(self.attempt));
+        put(&mut out, self.hand_out.0);
+        let mac = mac(key, &out);
+        out.extend_from_slice(&mac);
+        BASE64_URL_SAFE_NO_PAD.encode(&out)
+    }
+}
+
 fn mac(key: &TokenKey, signed: &[u8]) -> [u8; MAC_BYTES] {
     let hash = blake3::keyed_hash(&key.secret, signed);
     *hash.as_bytes().first_chunk().expect("a hash of 32 bytes has 16")
@@ -265,11 +291,12 @@ fn mac(key: &TokenKey, signed: &[u8]) -> [u8; MAC_BYTES] {
 
 /// Compares without telling, by the time it takes, where two signatures begin to differ.
 fn same(left: &[u8; MAC_BYTES], right: &[u8; MAC_BYTES]) -> bool {
-    let differing = left.iter().zip(right).fold(0, |all, (left, right)| all | (left ^ right));
+    let differing = u128::from_ne_bytes(*left) ^ u128::from_ne_bytes(*right);
     std::hint::black_box(differing) == 0
 }
 
 /// A number in base 128, least significant group first.
+#[inline]
 fn put(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(low_bits(number) | 0x80);
@@ -303,16 +330,26 @@ fn put_execution(out: &mut Vec<u8>, execution: &str) {
 
 fn pack_hex(text: &str) -> Option<[u8; 16]> {
     let digits: &[u8; 32] = text.as_bytes().try_into().ok()?;
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
+    // Neither loop branches on a digit: random digits defeat branch prediction, and both can be vectorised.
+    let is_digit = |byte: u8| (byte.wrapping_sub(b'0') < 10) | (byte.wrapping_sub(b'a') < 6);
+    let is_hex = digits.iter().fold(true, |all, byte| all & is_digit(*byte));
+    let value = |byte: u8| (byte & 0xf).wrapping_add((byte >> 6).wrapping_mul(9));
     let mut packed = [0; 16];
     for (packed, pair) in packed.iter_mut().zip(digits.chunks_exact(2)) {
-        *packed = digit(pair[0])? << 4 | digit(pair[1])?;
+        *packed = value(pair[0]) << 4 | value(pair[1]);
     }
-    Some(packed)
+    is_hex.then_some(packed)
+}
+
+fn unpack_hex(packed: [u8; 16]) -> Option<String> {
+    let mut digits = [0u8; 32];
+    for (pair, byte) in digits.chunks_exact_mut(2).zip(packed) {
+        (pair[0], pair[1]) = (byte >> 4, byte & 0xf);
+    }
+    for digit in &mut digits {
+        *digit = digit.wrapping_add(if *digit < 10 { b'0' } else { b'a' - 10 });
+    }
+    String::from_utf8(digits.to_vec()).ok()
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -331,12 +368,18 @@ impl<'a> Reader<'a> {
     }
 
     /// A number in its shortest form; any other form is not ours.
+    #[inline]
     fn number(&mut self) -> Option<u64> {
-        let mut number = 0u64;
-        for shift in (0..64).step_by(7) {
+        let first = self.byte()?;
+        if first < 0x80 { Some(first.into()) } else { self.long_number(first) }
+    }
+
+    fn long_number(&mut self, first: u8) -> Option<u64> {
+        let mut number = u64::from(first & 0x7f);
+        for shift in (1..10u32).map(|group| 7 * group) {
             let byte = self.byte()?;
             let group = u64::from(byte & 0x7f);
-            if (group << shift) >> shift != group || (byte == 0 && shift > 0) {
+            if (group << shift) >> shift != group || byte == 0 {
                 return None;
             }
             number |= group << shift;
@@ -360,7 +403,7 @@ impl<'a> Reader<'a> {
 
     fn execution(&mut self) -> Option<String> {
         match self.byte()? {
-            EXECUTION_HEX => Some(hex::encode(&self.array::<16>()?)),
+            EXECUTION_HEX => unpack_hex(self.array()?),
             EXECUTION_TEXT => self.text().filter(|text| pack_hex(text).is_none()).map(str::to_owned),
             _ => None,
         }

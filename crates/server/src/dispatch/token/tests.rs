@@ -129,3 +129,20 @@ fn a_batchs_token_names_an_entity_and_no_other_token_does() {
     let entity = Token { instance: batch().instance, ..turn() };
     assert_eq!(Token::parse(&entity.sign(&KEY), HUB, &KEY), Err(Invalid::Malformed));
 }
+
+#[test]
+fn only_lower_case_hex_executions_are_packed() {
+    for character in (0..=127u8).map(char::from) {
+        let execution = format!("{character}{}{character}", "0".repeat(30));
+        assert_eq!(pack_hex(&execution).is_some(), matches!(character, '0'..='9' | 'a'..='f'));
+        let token = Token { execution, ..turn() };
+        assert_eq!(Token::parse(&token.sign(&KEY), HUB, &KEY), Ok(token));
+    }
+}
+
+#[test]
+fn a_token_and_its_work_have_the_same_name() {
+    for token in [turn(), activity(), batch()] {
+        assert_eq!(token.work_name(), token.work().name());
+    }
+}

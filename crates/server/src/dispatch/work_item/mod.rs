@@ -17,7 +17,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 
 use super::matcher::Assignment;
 use super::size::ItemSize;
-use super::token::{TEXT_BYTES_MAX, Task, Token};
+use super::token::{TEXT_BYTES_MAX, Task, TokenRef};
 use crate::hex;
 
 // Field numbers of `orchestrator_service.proto`.
@@ -159,22 +159,20 @@ impl Item {
     }
 
     /// What the worker will send back.
-    pub(super) fn token(&self, hub: HubId, assignment: &Assignment) -> Token {
+    pub(super) fn token(&self, hub: HubId, assignment: &Assignment) -> TokenRef<'_> {
         let (instance, execution, task) = match self {
-            Self::Turn(turn, _) => (turn.instance.clone(), turn.execution.as_str(), turn_task(turn)),
+            Self::Turn(turn, _) => (turn.instance.as_str(), turn.execution.as_str(), turn_task(turn)),
             Self::Activity(activity, _) => {
-                (activity.key.instance_id(), activity.execution.as_str(), activity_task(activity))
+                (activity.key.instance.as_str(), activity.execution.as_str(), activity_task(activity))
             }
-            Self::Batch(batch, _) => {
-                (batch.entity.as_instance().clone(), batch.execution.as_str(), batch_task(batch))
-            }
+            Self::Batch(batch, _) => (batch.entity.as_str(), batch.execution.as_str(), batch_task(batch)),
         };
-        Token {
+        TokenRef {
             hub,
             partition: assignment.partition,
             epoch: self.epoch(),
             instance,
-            execution: execution.into(),
+            execution,
             task,
             attempt: assignment.attempt,
             hand_out: assignment.hand_out,

@@ -234,7 +234,7 @@ fn a_token_names_the_work_it_was_made_for() {
             Item::Activity(activity, _) => super::super::Work::Activity { key: activity.key.clone() },
             Item::Batch(batch, _) => super::super::Work::Batch { entity: batch.entity.clone() },
         };
-        let token = item.token(HubId(1), &assignment(work.clone()));
+        let token = item.token(HubId(1), &assignment(work.clone())).to_token();
         assert_eq!((token.work(), token.attempt, token.epoch), (work, 3, epoch()));
     }
 }

@@ -354,8 +354,8 @@ fn slot_for(work: &Work) -> (WorkerStream, Grant) {
     let dispatch = Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), measure);
     let slots = PerKind { turns: 1, activities: 1, batches: 1 };
     let worker = dispatch.connect(Worker::of_all(slots, ""));
-    let name = "order".to_owned();
-    let offer = Offer { partition: PartitionId(0), work: work.clone(), name, version: String::new() };
+    let name = "order".into();
+    let offer = Offer { partition: PartitionId(0), work: work.clone(), name, version: "".into() };
     (worker, dispatch.offer(offer).expect("the worker is free"))
 }
 

@@ -17,7 +17,7 @@ use super::Dispatch;
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::matcher::Assignment;
 use crate::dispatch::offer::{Kind, PerKind, Work};
-use crate::dispatch::token::Token;
+use crate::dispatch::token::TokenRef;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};
 
@@ -115,7 +115,7 @@ impl Grant {
     }
 
     /// Marks the item as sent, and as sticky if `is_kept`. `false` if it is no longer wanted.
-    fn hand_out(&self, item: &Item, token: &Token, is_kept: bool) -> bool {
+    fn hand_out(&self, item: &Item, token: &TokenRef<'_>, is_kept: bool) -> bool {
         let Assignment { hand_out, work, attempt, .. } = &self.assignment;
         let measure = &self.dispatch.0.measure;
         let now = measure.clock.monotonic();
@@ -132,7 +132,7 @@ impl Grant {
             measure.metrics.activity_wait_seconds.observe(waited.as_secs_f64());
         }
         if wanted && let Some(tracer) = &measure.tracer {
-            tracer.delivered(item, token, waited.unwrap_or_default());
+            tracer.delivered(item, &token.to_token(), waited.unwrap_or_default());
         }
         wanted
     }
