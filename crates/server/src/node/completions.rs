@@ -138,8 +138,8 @@ impl<'a> Answering<'a> {
     fn begin(hub: &'a Hub, tokens: &'a [Token]) -> Self {
         for token in tokens {
             hub.gateway.answered(hub.dispatch(), token);
-            hub.dispatch().answered(token);
         }
+        hub.dispatch().answered_all(tokens);
         Self { hub, unfinished: tokens }
     }
 
