@@ -4,12 +4,14 @@
 //! this process; the server is not.
 
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use outlast_sdk::testing::replay;
 use outlast_sdk::{
     ActivityContext, Client, Context, Ended, EntityContext, EntityId, Event, Failure, Named, Query, Retry,
-    Running, Status, Worker, activity, entity, orchestration,
+    Running, Status, Worker, WorkerEvent, activity, entity, orchestration,
 };
 use serde::{Deserialize, Serialize};
 
@@ -449,6 +451,38 @@ fn the_past_of_a_long_orchestration_is_sent_only_while_it_is_short() {
     });
     // With the whole past in each turn it is ten times as much.
     assert!(sent.is_some_and(|sent| (1..3 << 20).contains(&sent)), "{sent:?} bytes of history");
+}
+
+#[test]
+fn a_busy_worker_keeps_short_histories_unless_it_always_replays() {
+    const INSTANCES: u32 = 32;
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let client = Client::new(&server.grpc()).expect("a valid address");
+    let turns_without_replay = async |worker: Worker| {
+        // The backlog makes the worker busy from its first turn.
+        let mut runs = Vec::new();
+        for _ in 0..INSTANCES {
+            runs.push(client.start(steps, 5).await.expect("it starts"));
+        }
+        let count = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&count);
+        let worker = worker.orchestration(steps).activity(step).on_event(move |event| {
+            if let WorkerEvent::TurnDone { replayed: 0, actions: 1, .. } = event {
+                counter.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        let worker = worker.start().expect("a valid worker");
+        for run in runs {
+            assert_eq!(run.wait(DEADLINE).await.expect("it finishes"), Ended::Completed(15));
+        }
+        worker.stop().await;
+        count.load(Ordering::Relaxed)
+    };
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        assert_eq!(turns_without_replay(Worker::new(server.grpc()).always_replay()).await, INSTANCES);
+        assert!(turns_without_replay(Worker::new(server.grpc())).await > INSTANCES);
+    });
 }
 
 #[test]

@@ -280,6 +280,7 @@ fn connect_far(
     };
     let at_once = if told.at_once == 0 { u32::MAX } else { told.at_once };
     let past = match (told.streams_past, told.keeps_code) {
+        (true, true) if told.keeps_short => Past::KeptShort,
         (true, true) => Past::Kept,
         (true, false) => Past::Streamed,
         (false, _) => Past::Inline,
@@ -359,7 +360,8 @@ impl Items {
             hub: hub.id.0,
             filter: calls::filter(&worker.filter),
             streams_past: worker.past != Past::Inline,
-            keeps_code: worker.past == Past::Kept,
+            keeps_code: matches!(worker.past, Past::Kept | Past::KeptShort),
+            keeps_short: worker.past == Past::KeptShort,
             site: Some(worker.site.clone()),
             app: worker.app.clone(),
             item_bytes_max: worker.item_bytes_max,

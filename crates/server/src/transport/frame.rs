@@ -224,6 +224,9 @@ pub struct Worker {
     /// It keeps orchestrations' code between their turns.
     #[prost(bool, tag = "10")]
     pub keeps_code: bool,
+    /// It does so for short histories too. An edition 4 node ignores this.
+    #[prost(bool, tag = "245")]
+    pub keeps_short: bool,
     /// How many items of all kinds the receiver may have with it at once; 0: as many as it has slots.
     #[prost(uint32, tag = "11")]
     pub at_once: u32,

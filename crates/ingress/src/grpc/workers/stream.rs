@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::limits::NAME_BYTES_MAX;
-use outlast_proto::durable_task as proto;
+use outlast_proto::{Keep, durable_task as proto};
 use server::dispatch::{Filter, Names, Past, PerKind, Worker};
 use server::observe::codes;
 use server::peers::work::Items;
@@ -57,7 +57,8 @@ pub(super) async fn open(
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
     worker.item_bytes_max = item_size::limit_of(&call)?.or(default_limit);
     if keeps && worker.past == Past::Streamed {
-        worker.past = Past::Kept;
+        let keeps_short = call.metadata.get(Keep::SHORT_HEADER).is_some_and(|value| value == "v1");
+        worker.past = if keeps_short { Past::KeptShort } else { Past::Kept };
     }
     let read: fn(Bytes) -> Bytes = match (call.is_dotnet(), older_form::is_asked_for(&call)?) {
         // Whatever it asks for: it would answer the older form without its token.

@@ -12,6 +12,7 @@ impl Matcher {
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);
         self.forget_keepers(|keeper| keeper.partition == partition);
+        self.recent_keepers.clear();
         let gone = self.items.ids_where(|item| item.partition == partition);
         gone.into_iter().for_each(|id| self.remove(id));
     }

@@ -37,7 +37,7 @@ use engine::id::{Epoch, PartitionId};
 
 use self::isolation::Isolation;
 use self::limits::Limits;
-use self::sticky::{Code, StickyWorker};
+use self::sticky::{RecentKeepers, StickyWorker};
 use self::timeouts::Timer;
 use super::fair_queue::Place;
 use super::filter::{Taker, Trusted, Whose};
@@ -48,6 +48,7 @@ use super::quota::ISOLATION;
 use super::size::SizeLimit;
 use super::slot_table::{SlotTable, slot_ids};
 use super::work_index::{HashedMap, WorkHash, WorkIndex};
+use super::work_item::Past;
 use crate::dispatch::Owner;
 
 /// Identifies a delivery within a process. Together with the epoch, which no other process shares, it is
@@ -77,6 +78,8 @@ pub(super) struct Assignment {
     pub(super) attempt: u32,
     /// The worker has the orchestration cached from the previous turn.
     pub(super) goes_on: bool,
+    /// Turns assigned to the worker, including this one. 0 for other work.
+    pub(super) turns_held: u32,
     /// The activity exceeded this timeout, and is failed instead of delivered.
     pub(super) timed_out: Option<Duration>,
 }
@@ -122,7 +125,8 @@ struct HandOut {
     kind: Kind,
     item: ItemId,
     work: Arc<Work>,
-    code: Code,
+    /// How a turn's history was delivered.
+    past: Past,
     /// Set once it is delivered.
     out: Option<(Epoch, Duration)>,
     /// Orders deliveries, which partitions build in any order.
@@ -152,6 +156,8 @@ pub(super) struct Matcher {
     overflowed: BTreeSet<PartitionId>,
     /// Sticky workers for the next turn of instances with long histories.
     keepers: HashedMap<StickyWorker>,
+    /// The same for short histories.
+    recent_keepers: RecentKeepers,
     /// Each partition's owner, according to its log.
     owners: BTreeMap<PartitionId, Owner>,
     /// Determines which work non-owner workers may take.
@@ -323,6 +329,7 @@ impl Matcher {
             Ended::Refused => {
                 item.attempts = if std::mem::take(&mut item.again) { 0 } else { item.attempts };
                 (item.state, item.keeper) = (State::Waiting, None);
+                self.recent_keepers.take(item.hash);
                 self.place(id, End::Front);
             }
         }
@@ -368,13 +375,17 @@ impl Matcher {
         work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<Duration> {
-        let &HandOut { stream, kind, code, sequence, out, .. } = self.delivery(hand_out, work, epoch)?;
-        let keeper = (code != Code::Afresh).then_some(stream);
+        let &HandOut { stream, kind, past, sequence, out, .. } = self.delivery(hand_out, work, epoch)?;
+        let keeper = matches!(past, Past::Kept | Past::Known).then_some(stream);
         if kind == Kind::Activity {
             self.note_completion(stream, sequence);
         }
         if let Some(item) = self.held(hand_out).and_then(|id| self.items.get_mut(&id)) {
             (item.state, item.keeper) = (State::Answered { hand_out }, keeper);
+            // After a redelivery, the accepted response may be an earlier one.
+            if matches!(past, Past::KeptShort | Past::KnownShort) && item.attempts == 1 {
+                self.recent_keepers.insert(item.hash, stream, self.now);
+            }
         }
         self.free(hand_out);
         out.map(|(_, since)| self.now.saturating_sub(since))
@@ -470,6 +481,7 @@ impl Matcher {
             self.next_check = self.now + self.options.check_every;
             let now = self.now;
             self.forget_keepers(|keeper| keeper.until <= now);
+            self.recent_keepers.expire(now);
             self.recall_slow_work();
             self.check_activity_timeouts();
             self.advance_isolation();
@@ -488,6 +500,7 @@ impl Matcher {
         let is_busy = !(self.hand_outs.is_empty()
             && self.overflowed.is_empty()
             && self.keepers.is_empty()
+            && self.recent_keepers.is_empty()
             && self.restricted.is_empty()
             && self.rejecting.is_empty());
         let check = is_busy.then_some(self.next_check);
@@ -577,9 +590,10 @@ impl Matcher {
 
     /// Hands a waiting item to a free worker, or puts it in its lane.
     fn place(&mut self, id: ItemId, end: End) {
-        let Some(Item { lane, avoid, keeper, .. }) = self.items.get(&id) else { return };
+        let Some(Item { lane, avoid, keeper, hash, .. }) = self.items.get(&id) else { return };
         let (lane, avoid) = (*lane, *avoid);
-        let keeper = keeper.filter(|keeper| self.has_room(*keeper, lane));
+        let keeper =
+            keeper.or_else(|| self.recent_keepers.get(*hash)).filter(|keeper| self.has_room(*keeper, lane));
         match keeper.or_else(|| self.lanes.worker_for(lane, avoid)) {
             Some(stream) => self.assign(id, stream),
             None => {
@@ -629,8 +643,12 @@ impl Matcher {
         let kind = item.work.kind();
         item.attempts = item.attempts.saturating_add(1);
         let work = Arc::clone(&item.work);
-        let goes_on = item.keeper.take() == Some(stream_id);
-        let code = if goes_on { Code::GoesOn } else { Code::Afresh };
+        let (goes_on, turns_held) = if kind == Kind::Turn {
+            let keeper = item.keeper.take().or(self.recent_keepers.take(item.hash));
+            (keeper == Some(stream_id), self.streams.get(&stream_id).map_or(0, |stream| stream.used.turns))
+        } else {
+            (false, 0)
+        };
         let (partition, attempt) = (item.partition, item.attempts);
         let out = HandOut {
             stream: stream_id,
@@ -638,7 +656,7 @@ impl Matcher {
             kind,
             item: id,
             work: Arc::clone(&work),
-            code,
+            past: Past::Inline,
             out: None,
             sequence: 0,
             timer: Timer::Queued,
@@ -647,7 +665,16 @@ impl Matcher {
         let hand_out = self.hand_outs.insert(out);
         item.state = State::Building { hand_out };
         *self.handed_out.of_mut(kind) += 1;
-        Some(Assignment { hand_out, stream: stream_id, partition, work, attempt, goes_on, timed_out: None })
+        Some(Assignment {
+            hand_out,
+            stream: stream_id,
+            partition,
+            work,
+            attempt,
+            goes_on,
+            turns_held,
+            timed_out: None,
+        })
     }
 
     /// Frees a slot and assigns the next item to it.

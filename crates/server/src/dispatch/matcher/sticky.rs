@@ -1,6 +1,6 @@
 //! Sticky execution: routes a turn to the worker that has the orchestration cached.
 //!
-//! For a long history, the worker is asked to keep the orchestration in memory. If its response is accepted
+//! `Past::choose` decides if a worker keeps the orchestration in memory. If its response is accepted
 //! and it has a free slot, it gets the next turn without the history. This is only a hint: the worker checks
 //! that it ran the preceding turn, and otherwise abandons the item.
 
@@ -9,22 +9,57 @@ use std::time::Duration;
 use engine::id::PartitionId;
 
 use super::{End, HandOutId, ItemId, Kind, LaneId, Matcher, State, StreamId};
-use crate::dispatch::work_index::{WorkHash, shrink_if_sparse};
+use crate::dispatch::work_index::{HashedMap, WorkHash, shrink_if_sparse};
+use crate::dispatch::work_item::Past;
 
-/// How long a worker's cache entry is assumed to last.
+/// How long a worker's cache entry for a long history is assumed to last.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// Maximum sticky instances. Others are sent their full history.
+/// Maximum sticky instances with long histories. Others are sent their full history.
 const KEPT_MAX: usize = 10_000;
 
-/// How a delivery uses the worker's cache.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Code {
-    /// The worker receives the history and replays it.
-    Afresh,
-    /// The worker replays the history and caches the orchestration.
-    Kept,
-    /// The worker resumes from its cache and receives no history.
-    GoesOn,
+/// Two generations must fit into a worker's cache of short histories, in size and in age.
+const GENERATION_MAX: usize = 2_048;
+const GENERATION_AGE: Duration = Duration::from_secs(3);
+
+/// Sticky workers of instances with short histories.
+///
+/// Entries of finished and waiting instances are never looked up, so the older of two generations is dropped
+/// whenever the younger is full or old. The size is therefore independent of the number of instances.
+#[derive(Debug, Default)]
+pub(super) struct RecentKeepers {
+    young: HashedMap<StreamId>,
+    old: HashedMap<StreamId>,
+    rotate_at: Duration,
+}
+
+impl RecentKeepers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.young.is_empty() && self.old.is_empty()
+    }
+
+    pub(super) fn get(&self, work: WorkHash) -> Option<StreamId> {
+        self.young.get(&work).or_else(|| self.old.get(&work)).copied()
+    }
+
+    pub(super) fn take(&mut self, work: WorkHash) -> Option<StreamId> {
+        self.young.remove(&work).or_else(|| self.old.remove(&work))
+    }
+
+    pub(super) fn insert(&mut self, work: WorkHash, stream: StreamId, now: Duration) {
+        self.expire(now);
+        self.young.insert(work, stream);
+    }
+
+    pub(super) fn expire(&mut self, now: Duration) {
+        if self.young.len() >= GENERATION_MAX || now >= self.rotate_at {
+            self.old = std::mem::take(&mut self.young);
+            self.rotate_at = now + GENERATION_AGE;
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
+    }
 }
 
 /// The worker that has an instance cached.
@@ -36,10 +71,10 @@ pub(super) struct StickyWorker {
 }
 
 impl Matcher {
-    /// Records that the worker was asked to cache the orchestration.
-    pub(in crate::dispatch) fn keeps(&mut self, hand_out: HandOutId) {
-        if let Some(out) = self.hand_outs.get_mut(&hand_out).filter(|out| out.code == Code::Afresh) {
-            out.code = Code::Kept;
+    /// Records whether the worker was asked to cache the orchestration.
+    pub(in crate::dispatch) fn keeps(&mut self, hand_out: HandOutId, past: Past) {
+        if let Some(out) = self.hand_outs.get_mut(&hand_out) {
+            out.past = past;
         }
     }
 
@@ -71,8 +106,13 @@ impl Matcher {
 
     /// Redelivers an item with its history. `false` if the history had been sent already.
     pub(super) fn give_past(&mut self, hand_out: HandOutId) -> bool {
-        if self.hand_outs.get(&hand_out).is_none_or(|out| out.code != Code::GoesOn) {
+        let past = self.hand_outs.get(&hand_out).map_or(Past::Inline, |out| out.past);
+        if !past.is_omitted() {
             return false;
+        }
+        if past == Past::KnownShort {
+            // The worker has probably evicted others too, and a miss costs more than a replay.
+            self.recent_keepers.clear();
         }
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get_mut(&id)?))) {
             item.attempts = item.attempts.saturating_sub(1);

@@ -2,6 +2,8 @@
 //!
 //! History is stored in its wire format (`pastEvents`, field 3), so it is copied and never re-encoded.
 
+mod past;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,11 +12,10 @@ use engine::event::{EventKind, HistoryEvent, kind_in};
 use engine::id::{EntityId, Epoch, HubId, LogId};
 use engine::partition::command::{Command, MarkEntityStuck, MarkStuck};
 use engine::partition::view;
-use engine::time::Timestamp;
-use outlast_proto::Keep;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
+pub use self::past::Past;
 use super::matcher::Assignment;
 use super::size::ItemSize;
 use super::token::{TEXT_BYTES_MAX, Task, TokenRef};
@@ -57,24 +58,9 @@ pub enum Item {
     Batch(view::Batch, Epoch),
 }
 
-/// How a worker is given a long past.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Past {
-    /// Always in the work item.
-    Inline,
-    /// A past of more than 1 MiB, or one that does not fit, is left out: the worker reads it itself.
-    Streamed,
-    /// The same of a worker that can keep the code of an orchestration between its turns.
-    Kept,
-    /// None: the worker has kept the code since the last turn.
-    Known,
-}
-
 /// A shorter past is in the work item even of workers that can read it themselves: one message is
 /// cheaper than a call.
 pub(super) const STREAMED_PAST_BYTES_MIN: usize = 1 << 20;
-/// Code is kept where the past is as long: to go over a shorter one takes less than keeping does.
-const KEPT_PAST_BYTES_MIN: usize = 16 << 10;
 
 /// How much was encoded and how much was copied as it is stored, since the process began.
 #[derive(Debug, Default)]
@@ -207,11 +193,6 @@ impl Item {
         ItemSize { history, rest: if past == Past::Inline { bytes - history } else { bytes } }
     }
 
-    /// Whether its worker is told to keep the code for the next turn.
-    pub(super) fn is_kept(&self, past: Past) -> bool {
-        matches!(self, Self::Turn(turn, _) if past.keep(turn).is_some())
-    }
-
     /// The encoded `WorkItem`, unless it has more than `bytes_max` bytes, which workers would not accept.
     pub(super) fn encode(&self, token: &str, (past, bytes_max): (Past, usize), counts: &Counts) -> Encoded {
         // Workers that repeat no token are sent it once more, in an event or as an id.
@@ -323,29 +304,6 @@ fn batch_task(batch: &view::Batch) -> Task {
     Task::Batch { turn: batch.turn, delivered: u32::try_from(batch.operations.len()).unwrap_or(u32::MAX) }
 }
 
-impl Past {
-    /// The bytes of past that go into the work item; `None`: the worker reads them itself, having more than `streamed_min`.
-    fn len_inline(self, turn: &view::Turn, streamed_min: usize) -> Option<usize> {
-        match self {
-            Self::Known => Some(0),
-            Self::Streamed | Self::Kept if turn.past_bytes > streamed_min => None,
-            Self::Streamed | Self::Kept | Self::Inline => Some(turn.past_bytes),
-        }
-    }
-
-    /// What the worker is told about keeping the code.
-    fn keep(self, turn: &view::Turn) -> Option<Keep> {
-        match self {
-            Self::Known => {
-                let turn = turn.follows.unwrap_or(Timestamp::ZERO);
-                Some(Keep::Since(prost_types::Timestamp { seconds: turn.seconds(), nanos: turn.nanos() }))
-            }
-            Self::Kept if turn.past_bytes >= KEPT_PAST_BYTES_MIN => Some(Keep::FromNow),
-            Self::Inline | Self::Streamed | Self::Kept => None,
-        }
-    }
-}
-
 fn turn_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {
     let new = |event: &Bytes| message_len(ORCHESTRATOR_NEW_EVENTS, event.len());
     string_len(ORCHESTRATOR_INSTANCE, turn.instance.as_str())
@@ -355,7 +313,7 @@ fn turn_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {
             .unwrap_or(prost::encoding::bool::encoded_len(ORCHESTRATOR_STREAMING, &true))
         + turn.new_events.iter().map(new).sum::<usize>()
         + ENTITY_PARAMETERS.len()
-        + past.keep(turn).map_or(0, |keep| keep.into_request().encoded_len())
+        + past.keep_len(turn)
         + turn.trace.as_ref().map_or(0, |trace| message_len(ORCHESTRATOR_TRACE, trace.encoded_len()))
 }
 
@@ -363,7 +321,7 @@ fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past, streamed_min: usiz
     let inline = past.len_inline(turn, streamed_min).is_some();
     put_string(out, ORCHESTRATOR_INSTANCE, turn.instance.as_str());
     put_value(out, ORCHESTRATOR_EXECUTION, &turn.execution);
-    if inline && past != Past::Known {
+    if inline && !past.is_omitted() {
         turn.past.iter().for_each(|chunk| out.put_slice(chunk));
     }
     for event in &turn.new_events {
@@ -374,9 +332,7 @@ fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past, streamed_min: usiz
     if !inline {
         prost::encoding::bool::encode(ORCHESTRATOR_STREAMING, &true, out);
     }
-    if let Some(keep) = past.keep(turn) {
-        keep.into_request().encode_raw(out);
-    }
+    past.put_keep(turn, out);
     if let Some(trace) = &turn.trace {
         put_message(out, ORCHESTRATOR_TRACE, trace);
     }

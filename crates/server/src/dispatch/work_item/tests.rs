@@ -6,6 +6,7 @@ use engine::id::{LeaseEpoch, Lineage, PartitionId};
 use engine::limits::WORK_ITEM_BYTES_MAX;
 use engine::partition::command::ActivityKey;
 use engine::time::Timestamp;
+use outlast_proto::Keep;
 use outlast_proto::durable_task as wire;
 
 use super::*;
@@ -126,12 +127,38 @@ fn a_worker_keeps_the_code_of_a_long_past_and_then_needs_none() {
         let request = sent(turn, past);
         (request.past_events.len(), request.new_events.len(), Keep::of(&request))
     };
-    assert_eq!(told(&short, Past::Kept), (1, 1, None));
     assert_eq!(told(&long, Past::Streamed), (1, 1, None), "this worker keeps nothing");
     assert_eq!(told(&long, Past::Kept), (1, 1, Some(Keep::FromNow)));
     let last = prost_types::Timestamp { seconds: 6, nanos: 2 };
     assert_eq!(told(&long, Past::Known), (0, 1, Some(Keep::Since(last))));
-    assert_eq!((short.is_kept(Past::Kept), long.is_kept(Past::Kept)), (false, true));
+    assert_eq!(told(&short, Past::KeptShort), (1, 1, None));
+    assert_eq!(told(&short, Past::KnownShort), (0, 1, None));
+}
+
+#[test]
+fn a_short_history_is_cached_by_busy_workers_and_omitted_only_after_a_call() {
+    let result = || event(EventKind::TaskCompleted(Default::default()));
+    // Bytes of history and of the whole turn, the new event, what the worker supports, stickiness, turns held.
+    for ((past_bytes, bytes), new, worker, is_sticky, held, expected) in [
+        ((100, 200), result(), Past::KeptShort, false, 1, Past::Streamed),
+        ((100, 200), result(), Past::KeptShort, false, 99, Past::KeptShort),
+        ((100, 200), result(), Past::KeptShort, true, 1, Past::KnownShort),
+        ((100, 200), raised("a", "1"), Past::KeptShort, true, 1, Past::Streamed),
+        ((0, 200), result(), Past::KeptShort, true, 99, Past::KeptShort),
+        ((100, 20_000), result(), Past::KeptShort, true, 99, Past::Streamed),
+        ((100, 200), result(), Past::Kept, true, 99, Past::Streamed),
+        ((20_000, 20_100), result(), Past::KeptShort, false, 1, Past::Kept),
+        ((20_000, 20_100), raised("a", "1"), Past::Kept, true, 1, Past::Known),
+        ((20_000, 20_100), result(), Past::Inline, true, 99, Past::Inline),
+    ] {
+        let Item::Turn(base, _) = turn(Vec::new(), &[new]) else { panic!("not a turn") };
+        let sized = view::Turn { past_bytes, bytes, ..base };
+        assert_eq!(
+            worker.choose(&sized, is_sticky, held),
+            expected,
+            "{worker:?} {is_sticky} {held} {sized:?}"
+        );
+    }
 }
 
 #[test]
@@ -226,6 +253,7 @@ fn a_token_names_the_work_it_was_made_for() {
         work: std::sync::Arc::new(work),
         attempt: 3,
         goes_on: false,
+        turns_held: 1,
         timed_out: None,
     };
     for item in [turn(Vec::new(), &[]), activity(None, None), batch(None, &[])] {

@@ -98,7 +98,7 @@ impl Table {
     /// Hands out the turn and says that its worker keeps the code; whether it went on from there.
     fn keeps(&mut self) -> (Assignment, bool) {
         let out = self.one();
-        self.board.keeps(out.hand_out);
+        self.board.keeps(out.hand_out, if out.goes_on { Past::Known } else { Past::Kept });
         let goes_on = out.goes_on;
         (out, goes_on)
     }
@@ -142,6 +142,46 @@ fn a_worker_that_cannot_go_on_is_given_the_past_at_once() {
     assert_eq!((again.stream, again.attempt), (out.stream, 1), "no pause, and no attempt");
     table.abandon(&again);
     assert_eq!(table.works(), [], "now it has been given back");
+}
+
+/// Offers a turn and delivers it with a short history.
+fn short_turn(table: &mut Table, instance: &str) -> Assignment {
+    table.offer(&turn(instance));
+    let out = table.one();
+    table.board.keeps(out.hand_out, if out.goes_on { Past::KnownShort } else { Past::KeptShort });
+    out
+}
+
+#[test]
+fn a_short_history_is_sticky_until_a_refusal_or_a_cache_miss() {
+    for is_miss in [false, true] {
+        let mut table = Table::new();
+        table.worker(2, 0);
+        table.worker(2, 0);
+        let first = short_turn(&mut table, "a");
+        table.answer(&first, Ended::Accepted);
+        let second = short_turn(&mut table, "a");
+        assert_eq!((second.goes_on, second.stream, second.turns_held), (true, first.stream, 1));
+        if is_miss {
+            table.abandon(&second);
+        } else {
+            table.answer(&second, Ended::Refused);
+        }
+        assert!(!table.one().goes_on);
+    }
+}
+
+#[test]
+fn short_histories_displace_older_ones_and_expire() {
+    let mut table = Table::new();
+    table.worker(1, 0);
+    for (number, is_sticky) in (0..5_000).map(|number| (number, false)).chain([(0, false), (3_000, true)]) {
+        let out = short_turn(&mut table, &format!("i{number}"));
+        assert_eq!(out.goes_on, is_sticky, "{number}");
+        table.answer(&out, Ended::Accepted);
+    }
+    (0..8).for_each(|_| table.wait(1_000));
+    assert!(table.board.recent_keepers.is_empty() && table.board.due().is_none());
 }
 
 #[test]

@@ -87,11 +87,10 @@ impl Grant {
             batch.operations.truncate(taken);
         }
         let token = item.token(shell.hub, &self.assignment);
-        let past = match self.route.as_ref().map_or(Past::Inline, |route| route.past) {
-            // A short past may be that of an execution that has just begun.
-            Past::Kept if self.assignment.goes_on && item.is_kept(Past::Kept) => Past::Known,
-            past => past,
-        };
+        let mut past = self.route.as_ref().map_or(Past::Inline, |route| route.past);
+        if let Item::Turn(turn, _) = &item {
+            past = past.choose(turn, self.assignment.goes_on, self.assignment.turns_held);
+        }
         let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
             Encoded::Bytes(bytes) => bytes,
             Encoded::TooLarge { bytes } => {
@@ -108,14 +107,14 @@ impl Grant {
                 return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
             }
         };
-        if let (true, Some(route)) = (self.hand_out(&item, &token, item.is_kept(past)), &self.route) {
+        if let (true, Some(route)) = (self.hand_out(&item, &token, past), &self.route) {
             route.send(bytes);
         }
         None
     }
 
-    /// Marks the item as sent, and as sticky if `is_kept`. `false` if it is no longer wanted.
-    fn hand_out(&self, item: &Item, token: &TokenRef<'_>, is_kept: bool) -> bool {
+    /// Marks the item as sent. `false` if it is no longer wanted.
+    fn hand_out(&self, item: &Item, token: &TokenRef<'_>, past: Past) -> bool {
         let Assignment { hand_out, work, attempt, .. } = &self.assignment;
         let measure = &self.dispatch.0.measure;
         let now = measure.clock.monotonic();
@@ -123,8 +122,8 @@ impl Grant {
         self.dispatch.change(|board| {
             board.it_is(now);
             (wanted, waited) = (board.deliver(*hand_out, token.epoch), board.waited(*hand_out));
-            if is_kept {
-                board.keeps(*hand_out);
+            if work.kind() == Kind::Turn {
+                board.keeps(*hand_out, past);
             }
         });
         // Later attempts waited for other reasons than want of workers.
