@@ -129,7 +129,8 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Adds a row that cannot exist yet, because its key holds a number never used before.
+    /// Adds a row that cannot exist yet, because its key holds a number never used before. If the tables
+    /// did have it, the digest would be wrong and a later removal might not reach them.
     pub(crate) fn insert<R: Row>(&mut self, key: Key, row: &R) {
         self.insert_value(key, Value::of(row));
     }
