@@ -94,6 +94,8 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
         welcome(&endpoints, data);
     }
     notify_systemd(NotifyState::Ready);
+    // This thread built the command tree and the routers, and hardly allocates again.
+    Allocator::give_back();
     let node = Arc::clone(server.node());
     let mut outcome = tokio::select! {
         biased;
