@@ -46,19 +46,40 @@ impl<'a> RowWriter<'a> {
         if writes.len() == 1 {
             return self.write_each(writes);
         }
-        let mut rest = writes;
-        while let Some(probe) = page_end(rest) {
-            let run = self.run_around(rest, probe)?;
-            self.write_each(&rest[..run.start])?;
-            let (run, after) = rest[run.start..].split_at(run.len());
-            if run.len() > 1 && page_end(run).is_some() {
-                self.insert_run(run)?;
-            } else {
-                self.write_each(run)?;
+        let (mut written, mut probed) = (0, 0);
+        while let Some(probe) = page_end(&writes[probed..]) {
+            let pending = &writes[written..];
+            let run = self.run_around(pending, probed - written + probe)?;
+            probed = written + run.end;
+            // A single write never fills a page here, so it is never taken for a run.
+            if page_end(&pending[run.clone()]).is_some() {
+                let start = self.widen(pending, &run)?;
+                self.write_each(&pending[..start])?;
+                self.insert_run(&pending[start..run.end])?;
+                written = probed;
             }
-            rest = after;
         }
-        self.write_each(rest)
+        self.write_each(&writes[written..])
+    }
+
+    /// Removes the stored rows just before a run that the batch overwrites, and returns the run's new start.
+    ///
+    /// The newest rows of one checkpoint tend to grow by the next, which would split their packed pages. The
+    /// run's length bounds the extra work.
+    fn widen(&mut self, writes: &[Write], run: &Range<usize>) -> Result<usize, TableError> {
+        let mut start = run.start;
+        let mut cursor = self.rows.lower_bound_mut(Bound::Included(&writes[start].0[..]))?;
+        for _ in 0..run.len() {
+            let position = |key: &[u8]| writes[..start].binary_search_by(|write| write.0[..].cmp(key)).ok();
+            let Some(found) = cursor.peek_prev()?.and_then(|(key, _)| position(key.value())) else { break };
+            if let Some((key, old)) = cursor.remove_prev()? {
+                self.facts.subtract(verified(key.value(), old.value())?.0);
+                self.facts.weigh(key.value().len() + old.value().len(), 0);
+            }
+            start = found;
+        }
+        cursor.close()?;
+        Ok(start)
     }
 
     /// The writes between the same two stored rows as `writes[probe]`, or that write alone if its row exists.

@@ -34,8 +34,13 @@ fn keys_that_ascend_in_the_middle_of_the_table_fill_their_pages() {
     let disk = SimDisk::new(1);
     let tables = open(&disk).unwrap();
     for first in (0..2_000).step_by(200) {
-        let runs = [0, 10_000, 20_000].into_iter().flat_map(|base| base + first..base + first + 200);
-        store(&tables, puts(runs)).unwrap();
+        let mut writes = Writes::new();
+        for start in [first, first + 10_000, first + 20_000] {
+            writes.extend(puts(start..start + 200));
+            // These grow with the next store.
+            writes.extend((start + 200..start + 280).map(|number| (key(number), Some(Bytes::new()))));
+        }
+        store(&tables, writes).unwrap();
     }
     let file = disk.contents(Path::new(PATH)).unwrap();
     let written = file.chunks(4096).filter(|page| **page != [0; 4096]).count() * 4096;
