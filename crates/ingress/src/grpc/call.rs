@@ -33,6 +33,13 @@ const KEY_BYTES_MAX: usize = 256;
 /// Stands for metadata that is not ASCII.
 const UNREADABLE: &str = "\u{fffd}";
 
+/// The first value of a lower-case key. A call has so few entries that comparing them costs less than
+/// validating and hashing the key.
+pub(super) fn metadata_value<'a>(metadata: &'a MetadataMap, key: &str) -> Option<&'a http::HeaderValue> {
+    let headers: &http::HeaderMap = metadata.as_ref();
+    headers.iter().find(|(name, _)| name.as_str() == key).map(|(_, value)| value)
+}
+
 /// Who asks for what, before it is known who that is.
 #[derive(Debug, Clone)]
 pub(super) struct Asker {
@@ -113,7 +120,7 @@ impl Call {
 
     /// What cannot be read is not absent, which would mean a default: it is a text that nothing accepts.
     fn text(&self, key: &str) -> Option<&str> {
-        Some(self.metadata.get(key)?.to_str().unwrap_or(UNREADABLE))
+        Some(metadata_value(&self.metadata, key)?.to_str().unwrap_or(UNREADABLE))
     }
 
     /// What the caller's gRPC library calls itself.
@@ -194,7 +201,7 @@ impl Call {
     }
 
     fn label(&self, key: &str) -> Result<Option<&str>, Status> {
-        let Some(label) = self.metadata.get(key) else { return Ok(None) };
+        let Some(label) = metadata_value(&self.metadata, key) else { return Ok(None) };
         let name = label.to_str().ok().filter(|name| catalog::is_node_name(name));
         let told = || format!("{key:?} must be 1 to 64 letters, digits, `-`, `_` or `.`");
         name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, told()))

@@ -15,6 +15,7 @@ use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
+use super::call::metadata_value;
 use super::{history, status};
 
 /// How much earlier than the transport we answer, if the deadline is not very short.
@@ -24,7 +25,7 @@ const DIGITS_MAX: usize = 8;
 
 /// When to answer a call with these headers at the latest.
 pub(super) fn of(metadata: &MetadataMap) -> Option<Duration> {
-    let asked = parse(metadata.get("grpc-timeout")?.to_str().ok()?)?;
+    let asked = parse(metadata_value(metadata, "grpc-timeout")?.to_str().ok()?)?;
     Some(asked.saturating_sub(EARLIER).max(asked / 2))
 }
 

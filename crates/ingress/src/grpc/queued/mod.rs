@@ -10,7 +10,7 @@ use server::node::queued::{QueueRequest, Trouble};
 use server::observe::codes;
 use tonic::{Code, Status};
 
-use super::call::Call;
+use super::call::{Call, metadata_value};
 use super::rpc::Rpc;
 use super::status;
 
@@ -30,7 +30,7 @@ impl Call {
         if !writes {
             return Ok(None);
         }
-        match self.metadata.get("outlast-when-unreachable") {
+        match metadata_value(&self.metadata, "outlast-when-unreachable") {
             None => Ok(None),
             Some(value) if value == "queue" => {
                 Ok(Some(QueueRequest::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))

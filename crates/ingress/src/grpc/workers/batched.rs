@@ -231,12 +231,20 @@ impl Work {
             said.reserve(settled.encoded_len());
             settled.encode_raw(&mut said);
         }
-        while said.len() < BATCH_BYTES {
+        // Collected first, so that the buffer grows once.
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while said.len() + bytes < BATCH_BYTES {
             match Pin::new(&mut self.items).poll_next(context) {
-                Poll::Ready(Some(item)) => put_item(&mut said, &item?),
+                Poll::Ready(Some(item)) => {
+                    let item = item?;
+                    bytes += prost::encoding::bytes::encoded_len(ITEMS, &item);
+                    items.push(item);
+                }
                 Poll::Ready(None) | Poll::Pending => break,
             }
         }
+        said.reserve(bytes);
+        items.iter().for_each(|item| put_item(&mut said, item));
         Ok(said)
     }
 }
