@@ -4,8 +4,7 @@
 //! authenticates it; it is not secret. Only the partition can tell whether the item is still current. See
 //! `docs/internals/worker-protocol.md` for the layout and test vector.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use engine::id::{EntityId, Epoch, HubId, InstanceId, LeaseEpoch, Lineage, PartitionId};
 use engine::partition::command::{ActivityKey, TokenEpoch};
 use engine::time::Timestamp;
@@ -161,7 +160,7 @@ impl Token {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Invalid::Malformed);
         }
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| Invalid::Malformed)?;
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(text).map_err(|_| Invalid::Malformed)?;
         let (signed, signature) = bytes.split_last_chunk::<MAC_BYTES>().ok_or(Invalid::Malformed)?;
         let mut reader = Reader(signed);
         if reader.byte() != Some(VERSION) {
@@ -280,7 +279,7 @@ impl TokenRef<'_> {
         put(&mut out, self.hand_out.0);
         let mac = mac(key, &out);
         out.extend_from_slice(&mac);
-        BASE64_URL_SAFE_NO_PAD.encode(&out)
+        URL_SAFE_NO_PAD.encode_to_string(&out)
     }
 }
 

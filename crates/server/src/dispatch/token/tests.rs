@@ -1,5 +1,7 @@
 //! Tests of the completion token: golden vectors, and that nothing but our own text is taken.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use engine::id::LogId;
 
 use super::*;
@@ -144,5 +146,24 @@ fn only_lower_case_hex_executions_are_packed() {
 fn a_token_and_its_work_have_the_same_name() {
     for token in [turn(), activity(), batch()] {
         assert_eq!(token.work_name(), token.work().name());
+    }
+}
+
+/// Older nodes use the `base64` crate.
+#[test]
+fn tokens_of_any_length_are_canonical_base64url() {
+    for length in 1..=48 {
+        let token = Token { execution: "x".repeat(length), ..turn() };
+        let text = token.sign(&KEY);
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(&text).expect("canonical text");
+        let (body, signature) = bytes.split_last_chunk::<MAC_BYTES>().expect("a signature");
+        assert_eq!(mac(&KEY, body), *signature);
+        assert_eq!(Token::parse(&text, HUB, &KEY), Ok(token));
+        for position in [length, text.len() - 1] {
+            for character in (0..=127u8).map(char::from).chain(['é']) {
+                let changed = format!("{}{character}{}", &text[..position], &text[position + 1..]);
+                assert_eq!(Token::parse(&changed, HUB, &KEY).is_ok(), changed == text, "{changed:?}");
+            }
+        }
     }
 }
