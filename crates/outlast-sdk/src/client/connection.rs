@@ -69,10 +69,12 @@ impl Connection {
 
     /// Opens a stream. After an error, nothing was sent and the connection accepts no more calls.
     pub(super) fn open(&self, head: Request<()>) -> Result<(OpenCall, SendStream<Bytes>), h2::Error> {
+        // Taken first, so that the keepalive sees the call when the request wakes the task.
+        let user = self.users.upgrade();
         // Each clone may queue one stream beyond the server's concurrency limit.
         let opened = self.sender.clone().send_request(head, false);
         let (response, stream) = opened.inspect_err(|_| self.is_draining.store(true, Ordering::Relaxed))?;
-        Ok((OpenCall { response, user: self.users.upgrade() }, stream))
+        Ok((OpenCall { response, user }, stream))
     }
 
     /// Sends a request body as it is produced. A failure shows in the response.
@@ -186,6 +188,10 @@ impl Keepalive {
             let (now, due) = (Instant::now(), self.last_read + KEEPALIVE);
             let needs_ping = now >= due && Arc::strong_count(&self.users) > 1;
             self.awaits_pong = needs_ping && self.pings.send_ping(Ping::opaque()).is_ok();
+            if now >= due && !needs_ping {
+                // The timer stays elapsed, so the next call sends a ping at once.
+                break;
+            }
             self.timer.as_mut().reset(if now < due { due } else { now + KEEPALIVE });
         }
         false
@@ -270,6 +276,17 @@ mod tests {
         let connection = Connection::handshake(near).await.unwrap();
         let (call, _stream) = connection.open(head()).unwrap();
         assert!(tokio::time::timeout(3 * KEEPALIVE, call.response()).await.unwrap().is_err());
+        assert!(!connection.accepts_calls());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_call_after_an_idle_period_detects_a_dead_connection() {
+        let (near, _far) = tokio::io::duplex(1_000);
+        let connection = Connection::handshake(near).await.unwrap();
+        assert!(tokio::time::timeout(KEEPALIVE * 5 / 2, connection.uploads.closed()).await.is_err());
+        let (call, _stream) = connection.open(head()).unwrap();
+        assert!(tokio::time::timeout(KEEPALIVE / 10, call.response()).await.is_err());
+        tokio::time::timeout(KEEPALIVE, connection.uploads.closed()).await.unwrap();
         assert!(!connection.accepts_calls());
     }
 
