@@ -14,6 +14,7 @@ fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
     solo.partition.rows.clear();
     let mut outputs = Outputs::default();
     solo.partition.step(event, solo.now, &mut outputs);
+    solo.partition.settle(solo.now, &mut outputs);
     assert!(outputs.halted.is_some());
     outputs.settled
 }
