@@ -13,7 +13,7 @@ use crate::event::{visit_action, visit_event};
 use crate::partition::command::{Command, OperationActionKind};
 
 /// What begins a reference: a character that no text has a use for.
-pub(crate) const MARK: &str = "\u{10FFFF}";
+const MARK: &str = "\u{10FFFF}";
 const HASH_DIGITS: usize = 64;
 const LENGTH_DIGITS: usize = 8;
 /// Bytes of a reference.
@@ -163,8 +163,10 @@ pub fn without_references<M: Message + Default>(message: &mut M) {
 
 /// Whether a text holds what begins a reference. No name may: in some later row or message the bytes behind it could
 /// complete one, and what names a payload that is not there is refused, each time that it is sent.
+#[inline]
 pub fn has_mark(text: &str) -> bool {
-    text.contains(MARK)
+    // Searching a short text for a substring costs ten times as much as this test.
+    !text.is_ascii() && text.contains(MARK)
 }
 
 /// Whether a text from outside is stored out of line: it is large, or it could be taken for a

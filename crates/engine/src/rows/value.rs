@@ -31,8 +31,7 @@ pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
 /// The total length of `texts`, unless a payload reference could start in one.
 #[inline]
 pub(crate) fn plain_len<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<usize> {
-    let is_plain = |text: &str| text.is_ascii() || !text.contains(payload::MARK);
-    texts.into_iter().try_fold(0, |sum, text| is_plain(text).then_some(sum + text.len()))
+    texts.into_iter().try_fold(0, |sum, text| (!payload::has_mark(text)).then_some(sum + text.len()))
 }
 
 #[derive(Debug, Default)]
