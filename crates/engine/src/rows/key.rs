@@ -26,10 +26,18 @@ enum Form {
     Long(Bytes),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Eq)]
 struct Short {
     len: u8,
     bytes: [u8; SHORT_BYTES_MAX],
+}
+
+/// The derived comparison would call `memcmp`.
+impl PartialEq for Short {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && WORDS.into_iter().all(|at| self.word(at) == other.word(at))
+    }
 }
 
 impl Short {

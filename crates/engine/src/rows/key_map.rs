@@ -98,10 +98,17 @@ impl<V> KeyMap<V> {
     fn probe(&self, key: &Key) -> Option<Slot> {
         let (bucket, tag) = self.index.locate(key);
         let bucket = self.index.buckets.get(bucket)?;
-        for (other, slot) in bucket.tags.iter().zip(&bucket.slots) {
-            if *other == tag && self.at(*slot).0 == key {
-                return Some(*slot);
+        // All tags are compared without a branch, because the position of a match is unpredictable.
+        let mut ways = bucket
+            .tags
+            .iter()
+            .enumerate()
+            .fold(0_u16, |ways, (way, other)| ways | (u16::from(*other == tag) << way));
+        while let Some(&slot) = bucket.slots.get(ways.trailing_zeros() as usize) {
+            if self.at(slot).0 == key {
+                return Some(slot);
             }
+            ways &= ways - 1;
         }
         if bucket.spilled == 0 { None } else { self.index.spilled.get(key).copied() }
     }
@@ -156,10 +163,23 @@ impl<V> KeyMap<V> {
             small @ 1..128 => small * 8,
             large => large * 2,
         };
-        let mut index = Index { buckets: vec![Bucket::default(); count], spilled: BTreeMap::new() };
+        self.rebuild_index(count);
+        self.entries.reserve(8);
+    }
+
+    /// Makes room for `more` keys at once.
+    pub(super) fn reserve(&mut self, more: usize) {
+        let count = (self.len() + more).div_ceil(LOAD_MAX).next_power_of_two();
+        if count > self.index.buckets.len() {
+            self.rebuild_index(count);
+        }
+        self.entries.reserve(more);
+    }
+
+    fn rebuild_index(&mut self, buckets: usize) {
+        let mut index = Index { buckets: vec![Bucket::default(); buckets], spilled: BTreeMap::new() };
         self.iter().for_each(|(slot, key, _)| index.add(key, slot));
         self.index = index;
-        self.entries.reserve(8);
     }
 
     #[inline]
@@ -198,6 +218,9 @@ mod tests {
         let keys: Vec<Key> = (0..).map(key).filter(|key| key.quick_hash() % 128 < 2).take(200).collect();
         let (mut map, mut model) = (KeyMap::default(), BTreeMap::new());
         for (step, key) in (0..20_000).zip(keys.iter().cycle()) {
+            if step == 20 {
+                map.reserve(300);
+            }
             assert_eq!(map.get(key), model.get(key));
             if fmix64(step).is_multiple_of(3) {
                 assert_eq!(map.find(key).map(|slot| map.remove(slot).1), model.remove(key));

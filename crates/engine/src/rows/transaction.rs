@@ -25,6 +25,11 @@ impl<'a> Transaction<'a> {
         Self { rows, changes: KeyMap::default() }
     }
 
+    /// Makes room for changes to `rows` more rows.
+    pub(crate) fn reserve(&mut self, rows: usize) {
+        self.changes.reserve(rows);
+    }
+
     /// The rows without its changes.
     pub(crate) fn before(&self) -> &'a WorkingSet {
         self.rows

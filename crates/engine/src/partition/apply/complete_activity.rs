@@ -13,6 +13,9 @@ use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
 use crate::rows::{Loaded, Needs};
 
+/// The instance, its inbox and the activity.
+const USUAL_ROWS: usize = 3;
+
 pub(super) fn apply(state: &mut State, command: &CompleteActivity) -> Loaded<Reply> {
     let mut recorded = None;
     let reply = settle(state, &mut recorded, command)?;
@@ -23,6 +26,7 @@ pub(super) fn apply(state: &mut State, command: &CompleteActivity) -> Loaded<Rep
 /// Outcomes that came together. What they have in common is read and written once, which for a thousand
 /// activities of one instance is most of the work.
 pub(super) fn apply_all(state: &mut State, command: &CompleteActivities) -> Loaded<()> {
+    state.tx.reserve(USUAL_ROWS * command.outcomes.len());
     let mut recorded = None;
     // Rows that are missing are asked for together, not outcome by outcome.
     let mut missing = Needs::default();

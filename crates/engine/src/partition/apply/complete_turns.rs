@@ -9,7 +9,11 @@ use crate::partition::state::State;
 use crate::partition::state::payloads::Named;
 use crate::rows::Loaded;
 
+/// The instance, its inbox, its history and an activity, with one to spare.
+const USUAL_ROWS: usize = 5;
+
 pub(super) fn apply(state: &mut State, command: &CompleteTurns) -> Loaded<()> {
+    state.tx.reserve(USUAL_ROWS * command.turns.len());
     state.each(&command.turns, apply_one)
 }
 
