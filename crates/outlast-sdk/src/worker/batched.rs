@@ -281,10 +281,11 @@ impl Batched {
     ) -> Result<Self, Status> {
         let outbox = Outbox::default();
         let guard = EndOnDrop(outbox.clone());
-        let opening =
-            FromWorker { opening: Some(opening), keeps: sticky == Sticky::On, ..FromWorker::default() };
+        let opening = FromWorker { opening: Some(opening), keeps: true, ..FromWorker::default() };
         let mut request = link.opening(Saying { opening: Some(opening), outbox: outbox.clone() });
-        request.metadata_mut().insert(Keep::SHORT_HEADER, AsciiMetadataValue::from_static("v1"));
+        if sticky == Sticky::AllHistories {
+            request.metadata_mut().insert(Keep::SHORT_HEADER, AsciiMetadataValue::from_static("v1"));
+        }
         let path = PathAndQuery::from_static("/outlast.v1.WorkerStream/Work");
         let incoming =
             link.grpc().streaming(request, path, StreamCodec::new(decode::list)).await?.into_inner();

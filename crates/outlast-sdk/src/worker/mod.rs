@@ -67,11 +67,11 @@ pub(crate) struct Limits {
     pub(crate) sticky: Sticky,
 }
 
-/// Whether orchestrations may stay in memory between turns.
+/// Which orchestrations may stay in memory between turns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sticky {
-    On,
-    Off,
+    LongHistories,
+    AllHistories,
 }
 
 /// Which streams a worker may use.
@@ -110,7 +110,7 @@ impl Worker {
             silence_max: SILENCE_MAX_DEFAULT,
             takes_everything: false,
             protocol: Protocol::Best,
-            sticky: Sticky::On,
+            sticky: Sticky::LongHistories,
         };
         Self { address: address.into(), hub: None, access: None, registry: Registry::default(), limits }
     }
@@ -204,17 +204,17 @@ impl Worker {
         self
     }
 
-    /// Replays the whole history in every turn, so that non-deterministic code fails as early as possible.
+    /// Saves CPU under load by keeping short orchestrations in memory between turns, as is done for long ones.
     ///
-    /// By default, an orchestration stays in memory between turns if its history is long or the worker is busy.
-    /// Non-determinism then goes unnoticed until the next replay, such as after a restart.
+    /// Non-determinism then goes unnoticed until the next replay, such as after a restart, and a process-wide lock
+    /// that is held across an await blocks other orchestrations.
     ///
     /// ```
-    /// let staging = outlast_sdk::Worker::new("http://localhost:4001").always_replay();
+    /// let worker = outlast_sdk::Worker::new("http://localhost:4001").keep_short_histories();
     /// ```
     #[must_use]
-    pub fn always_replay(mut self) -> Self {
-        self.limits.sticky = Sticky::Off;
+    pub fn keep_short_histories(mut self) -> Self {
+        self.limits.sticky = Sticky::AllHistories;
         self
     }
 

@@ -436,7 +436,7 @@ pub(super) mod tests {
             silence_max: Duration::from_secs(1),
             takes_everything: true,
             protocol: Protocol::Best,
-            sticky: Sticky::On,
+            sticky: Sticky::LongHistories,
         };
         let link = crate::client::Link::new("http://localhost:1", None, None).expect("an address");
         Shared {

@@ -454,7 +454,7 @@ fn the_past_of_a_long_orchestration_is_sent_only_while_it_is_short() {
 }
 
 #[test]
-fn a_busy_worker_keeps_short_histories_unless_it_always_replays() {
+fn a_busy_worker_keeps_short_histories_only_if_asked() {
     const INSTANCES: u32 = 32;
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
@@ -480,8 +480,8 @@ fn a_busy_worker_keeps_short_histories_unless_it_always_replays() {
         count.load(Ordering::Relaxed)
     };
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
-        assert_eq!(turns_without_replay(Worker::new(server.grpc()).always_replay()).await, INSTANCES);
-        assert!(turns_without_replay(Worker::new(server.grpc())).await > INSTANCES);
+        assert_eq!(turns_without_replay(Worker::new(server.grpc())).await, INSTANCES);
+        assert!(turns_without_replay(Worker::new(server.grpc()).keep_short_histories()).await > INSTANCES);
     });
 }
 

@@ -95,7 +95,8 @@ impl Caller for Client {
 pub(super) async fn run_worker(protocol: System, address: &str) -> Result<()> {
     // Restate's handler has no limit on concurrent steps, so this one must not be reached either.
     let worker = Worker::new(address).activities_max(1_000).orchestration(sequence).activity(greet);
-    let worker = if protocol == System::Stock { worker.published_protocol() } else { worker };
+    let worker =
+        if protocol == System::Stock { worker.published_protocol() } else { worker.keep_short_histories() };
     let running = worker.start()?;
     tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin())).await??;
     running.stop().await;
