@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 /// The longest that a result is held.
-const HOLD_MAX: Duration = Duration::from_millis(4);
+const HOLD_MAX: Duration = Duration::from_millis(8);
 /// A turn that returns sooner did not queue at its worker, and holding it would add much to its latency.
 const QUEUED_TURN: Duration = Duration::from_millis(8);
 /// The period over which backlog and throughput are measured.
