@@ -96,6 +96,8 @@ pub(crate) async fn run(name: &str) -> anyhow::Result<String> {
     }
     let server = match name {
         "latency_speculative" => Server::start_with(&[("OUTLAST_HUBS__MODE", "speculative")])?,
+        // The run fits one WAL segment. Recycling would copy records forward, depending on when checkpoints finish.
+        "payloads" => Server::start_with(&[("OUTLAST_STORAGE__SEGMENT_BYTES", "128MiB")])?,
         _ => Server::start()?,
     };
     match name {
