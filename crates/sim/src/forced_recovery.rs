@@ -44,7 +44,8 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
 
 /// Forces recovery, as an operator would, if the cluster stalls after losing a node or replica.
 pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
-    let is_lost_for_good = !world.lost.is_empty() && world.liar.is_none();
+    // A node that lost synced writes stays away if the others could not elect a leader without it.
+    let is_lost_for_good = world.liar.map_or(!world.lost.is_empty(), |node| world.lost.contains(&node));
     if is_lost_for_good || !world.harmed.is_empty() {
         world.run(world.now + 2 * ELECTION, |_| false)?;
         end_where_nobody_leads(world)?;
