@@ -16,7 +16,7 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use crate::support::Dice;
-use crate::{lease, placement};
+use crate::{lease, operation_words, placement};
 
 #[derive(Clone, Default)]
 pub(crate) struct Machine {
@@ -110,6 +110,10 @@ impl<'a> Line<'a> {
         found.map_or_else(String::new, |(_, value)| value.to_owned())
     }
 
+    pub(crate) fn optional<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
+        Some(self.value(key)).filter(|value| !value.is_empty())?.parse().ok()
+    }
+
     pub(crate) fn number(&self, key: &str) -> u64 {
         self.value(key).parse().unwrap_or(0)
     }
@@ -131,7 +135,7 @@ impl<'a> Line<'a> {
                 site: self.value("site"),
                 id: self.number("id"),
                 witness: self.value("witness") == "yes",
-                replaces: 0,
+                replaces: self.number("replaces"),
                 ..RegisterNode::default()
             }),
             "drain" => set_state(node, NodeState::Draining, self.value("version").parse().ok()),
@@ -145,21 +149,7 @@ impl<'a> Line<'a> {
             }),
             "move-lease" | "grant-lease" | "lease-policy" | "note-owner" | "note-return"
             | "note-unsettled" => lease::command(self),
-            "create-hub" => {
-                let placements = self.value("nodes");
-                let placements = placements.split(';').filter(|nodes| !nodes.is_empty());
-                Command::CreateHub(CreateHub {
-                    name,
-                    partitions: self.small("partitions"),
-                    key: Bytes::from_static(&[7; HUB_KEY_BYTES]),
-                    survive: i32::try_from(self.number("survive")).unwrap(),
-                    replicas_target: self.small("target"),
-                    replicas_min: self.small("min"),
-                    placements: placements.map(|nodes| Placed { nodes: numbers(nodes) }).collect(),
-                    owner: Some(self.value("owner")).filter(|owner| !owner.is_empty()),
-                    ..CreateHub::default()
-                })
-            }
+            "create-hub" => self.create_hub(),
             "let-in" => Command::CreateCredential(CreateCredential {
                 name,
                 secret_hash: self.value("secret").into_bytes().repeat(SECRET_HASH_BYTES).into(),
@@ -189,6 +179,24 @@ impl<'a> Line<'a> {
             "remove-hub" => Command::RemoveHub(RemoveHub { name }),
             _ => self.of_charter(),
         }
+    }
+
+    fn create_hub(&self) -> Command {
+        let placements = self.value("nodes");
+        let placements = placements.split(';').filter(|nodes| !nodes.is_empty());
+        Command::CreateHub(CreateHub {
+            name: self.word(1),
+            partitions: self.small("partitions"),
+            key: Bytes::from_static(&[7; HUB_KEY_BYTES]),
+            survive: i32::try_from(self.number("survive")).unwrap(),
+            replicas_target: self.small("target"),
+            replicas_min: self.small("min"),
+            placements: placements.map(|nodes| Placed { nodes: numbers(nodes) }).collect(),
+            owner: Some(self.value("owner")).filter(|owner| !owner.is_empty()),
+            volatile: self.value("volatile") == "yes",
+            app: self.value("app"),
+            ..CreateHub::default()
+        })
     }
 
     /// `call=`: the number that a gateway has given it.
@@ -253,7 +261,7 @@ impl<'a> Line<'a> {
                 to: name.parse().unwrap(),
                 nodes: numbers(&self.value("nodes")),
             }),
-            other => panic!("no verb {other:?}"),
+            _ => operation_words::command(self),
         }
     }
 }
@@ -310,6 +318,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
             };
             machine.see(health::reports).into_iter().map(told).collect()
         }
+        "show" => operation_words::show(machine, &words.word(1)),
         "upgrade" => crate::upgrades::run(machine, &words),
         "edition" => format!("{}\n", machine.see(charter).edition()),
         "charters" => {
@@ -394,7 +403,7 @@ pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     format!("{}\n", found.trim_end())
 }
 
-pub(crate) const TRANSCRIPTS: [&str; 26] = [
+pub(crate) const TRANSCRIPTS: &[&str] = &[
     "nodes.txt",
     "placement.txt",
     "seeds.txt",
@@ -421,6 +430,14 @@ pub(crate) const TRANSCRIPTS: [&str; 26] = [
     "lease-site-gone.txt",
     "lease-undelete.txt",
     "upgrades.txt",
+    "services.txt",
+    "drills.txt",
+    "rejoin.txt",
+    "lease-workers.txt",
+    "hub-policies.txt",
+    "backups.txt",
+    "links.txt",
+    "recoveries.txt",
 ];
 
 fn path_of(transcript: &str) -> PathBuf {

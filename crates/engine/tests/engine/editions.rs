@@ -4,7 +4,7 @@
 //! rows after it. A record is never edited; `RECORD=1` writes that of this edition, if there is none. Not here: what
 //! an entry means (`scenarios`, `catalog`), and replies and effects, which replicas need not agree on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -46,9 +46,43 @@ fn entries_of_each_edition_come_to_the_rows_that_they_came_to_then() {
     }
 }
 
-/// For each transcript its name, and a line for each entry: its place, its bytes and the digest.
-fn record() -> String {
-    let mut logs: Vec<(String, Vec<(LogId, Bytes)>)> = Vec::new();
+/// A command without a transcript would be missing from the next record.
+#[test]
+fn every_command_occurs_in_a_transcript() {
+    use engine::catalog::Command::Audited;
+    let of_catalog = |entry: &[u8]| match engine::catalog::Entry::decode(entry).ok()?.command? {
+        Audited(audited) => audited.command.as_ref().map(variant),
+        command => Some(variant(&command)),
+    };
+    let of_partition =
+        |entry: &[u8]| engine::partition::command::Entry::decode(entry).ok()?.command.as_ref().map(variant);
+    // An empty message under each tag decodes to the command that has this tag.
+    let mut missing = BTreeSet::new();
+    for tag in 1..1_000 {
+        let mut entry = Vec::new();
+        prost::encoding::message::encode(tag, &(), &mut entry);
+        missing.extend(of_catalog(&entry).into_iter().chain(of_partition(&entry)));
+    }
+    assert!(missing.contains("CreateHub") && missing.contains("Maintain"), "{missing:?}");
+    for (name, log) in logs() {
+        for (_, entry) in log {
+            let command =
+                if name.starts_with("catalog/") { of_catalog(&entry) } else { of_partition(&entry) };
+            missing.remove(&command.unwrap_or_default());
+        }
+    }
+    // It is valid only as a step of a plan.
+    missing.remove("SetClusterSettings");
+    assert!(missing.is_empty(), "add these commands to a transcript in tests/scenarios: {missing:?}");
+}
+
+fn variant(command: &impl std::fmt::Debug) -> String {
+    format!("{command:?}").split('(').next().unwrap().to_owned()
+}
+
+/// The name and the log entries of each transcript.
+fn logs() -> Vec<(String, Vec<(LogId, Bytes)>)> {
+    let mut logs = Vec::new();
     for (file, text) in scenarios::transcripts() {
         let mut script = Script::new();
         scenarios::play(&mut script, &text);
@@ -60,8 +94,13 @@ fn record() -> String {
         catalog::play(&mut machine, &catalog::transcript(name));
         logs.push((format!("catalog/{name}"), machine.log));
     }
+    logs
+}
+
+/// For each transcript its name, and a line for each entry: its position, its bytes and the digest.
+fn record() -> String {
     let mut record = String::new();
-    for (name, log) in logs {
+    for (name, log) in logs() {
         writeln!(record, "{name}").unwrap();
         let mut store = BTreeMap::new();
         for (id, entry) in log {

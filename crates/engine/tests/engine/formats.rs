@@ -110,7 +110,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited: what a later change adds is in a file of its own.
-const ENTRIES: [&str; 11] = [
+const ENTRIES: [&str; 12] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -122,8 +122,9 @@ const ENTRIES: [&str; 11] = [
     "entries-imports.txt",
     "entries-collections.txt",
     "entries-joined-turns.txt",
+    "entries-maintenance.txt",
 ];
-const ROWS: [&str; 10] = [
+const ROWS: [&str; 11] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -134,6 +135,7 @@ const ROWS: [&str; 10] = [
     "rows-children.txt",
     "rows-purges.txt",
     "rows-collections.txt",
+    "rows-maintenance.txt",
 ];
 
 #[test]

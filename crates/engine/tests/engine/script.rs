@@ -21,7 +21,7 @@ use prost::Message as _;
 use crate::entity_words;
 use crate::support::{LEASE, LINEAGE, Machine, Memory, raise_epoch};
 use crate::words::{self, Words};
-use crate::{collections, feed, imports, payloads, schedules};
+use crate::{collections, feed, imports, maintenance_words, payloads, schedules};
 
 pub(crate) struct Script {
     machine: Machine,
@@ -86,6 +86,9 @@ impl Script {
             "items" => collections::show(&mut self.machine, words.id()),
             "purges" => imports::purge_records(&mut self.machine),
             "report-backup" => self.apply(feed::report_backup(&words)),
+            "maintain" => self.apply(maintenance_words::operation(line).into()),
+            "maintenance" => maintenance_words::show(&mut self.machine),
+            "complete-all" => self.complete_all(),
             "lead" => self.lead(),
             "follow" => self.follow(),
             "deliver" => self.deliver(&words),
@@ -122,6 +125,14 @@ impl Script {
     fn apply(&mut self, command: Command) -> String {
         let (effects, _) = self.machine.apply(command);
         self.tell(&effects)
+    }
+
+    /// Completes every activity that was handed out, in one entry.
+    fn complete_all(&mut self) -> String {
+        let outcomes = self.activities.iter().cloned().map(|(activity, task, execution, epoch)| {
+            CompleteActivity { activity, epoch, execution, task, ..CompleteActivity::default() }
+        });
+        self.apply(Command::CompleteActivities(CompleteActivities { outcomes: outcomes.collect() }))
     }
 
     fn tell(&mut self, effects: &Effects) -> String {

@@ -48,7 +48,7 @@ pub(crate) fn command(words: &Line<'_>) -> Command {
             operation: words.value("op"),
             seconds_max: words.small("seconds"),
             epoch_known: words.number("known"),
-            reason: 0,
+            reason: words.small("reason").cast_signed(),
             app: Some(words.value("app")).filter(|app| !app.is_empty()).map(|app| app.replace('*', "")),
         }),
         "grant-lease" => granted(words, hub),
@@ -67,7 +67,7 @@ pub(crate) fn command(words: &Line<'_>) -> Command {
                 keeps_sites: words.value("sites") == "kept",
                 policy: LeasePolicy {
                     preferred: said("prefer"),
-                    follow_workers: None,
+                    follow_workers: words.optional("follow"),
                     ownership: i32::try_from(words.number("ownership")).unwrap(),
                     failover_paused_until: said("paused").map(second),
                     elsewhere: said("elsewhere")

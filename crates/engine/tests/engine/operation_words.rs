@@ -1,0 +1,284 @@
+//! Transcript verbs for services, drills, backups, restores, links and recoveries in the catalog.
+
+use engine::catalog::backup::{
+    ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord, Origin, Promotion,
+    RestoreJob, RestoreStep, SetBackup, Transferred, UpdateRestore, backups,
+};
+use engine::catalog::drills::{
+    Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
+};
+use engine::catalog::recovery::{
+    AdoptedTable, CursorReport, DataLossDecision, DataLossHandler, PartitionRecovery, RecoveryJob,
+    RecoveryPolicy, RecoveryStep, SealReport, Selection, Selections, SetRecoveryPolicy, UpdateRecovery,
+    recoveries,
+};
+use engine::catalog::services::{
+    Artifact, AssignService, ChangeService, Definition, ServiceAction, services,
+};
+use engine::catalog::{
+    ActivityLimit, Command, CreateHub, HUB_KEY_BYTES, NoteSeedSet, NoteWorker, Placed, RaiseFences, Rate,
+    SetLimits, leases, list,
+};
+use engine::id::{HubId, Lineage, PartitionId};
+use engine::partition::maintenance::{AdoptLineage, Cursors};
+use engine::recovery::{Evidence, Position};
+use engine::serving::fencing::Fence;
+
+use crate::catalog::{Line, Machine, numbers};
+
+const STORE: &str = "s3://bucket";
+
+pub(crate) fn command(line: &Line<'_>) -> Command {
+    let hub = line.word(1);
+    match line.word(0).as_str() {
+        "service" => service(line),
+        "drill" => drill(line).into(),
+        "restore" => restore(line),
+        "link" => {
+            let (hub, reserved) = (line.word(2), line.small("reserved"));
+            Command::ChangeLink(ChangeLink { hub, reserved, step: Some(link(line)) })
+        }
+        "recovery" => recovery(line),
+        "backup" => Command::SetBackup(SetBackup {
+            hub: hub.replace('*', ""),
+            url: line.value("to"),
+            keep_days: line.small("days"),
+            nonce: "nonce".into(),
+        }),
+        "limits" => Command::SetLimits(SetLimits {
+            hub,
+            activity: line.optional("activity").map(|name| ActivityLimit {
+                name,
+                max_concurrent: line.optional("concurrent"),
+                rate: line.optional("rate").map(|starts| Rate { starts, seconds: 60 }),
+                timeout_ms: line.optional("timeout"),
+            }),
+            item_bytes_max: line.optional("bytes"),
+            clear: line.value("clear") == "yes",
+            id_reuse: line.optional("reuse"),
+        }),
+        "recovery-policy" => {
+            let handler = line
+                .optional("handler")
+                .map(|orchestration| DataLossHandler { hub: "ops".into(), orchestration });
+            let policy = RecoveryPolicy { quorum_loss_wait: line.optional("wait"), handler };
+            Command::SetRecoveryPolicy(SetRecoveryPolicy { hub, policy })
+        }
+        "note-worker" => Command::NoteWorker(NoteWorker {
+            hub: hub.parse().unwrap(),
+            epoch: line.number("epoch"),
+            app: line.value("app"),
+        }),
+        "fence" => {
+            let fence =
+                Fence::from(((HubId(hub.parse().unwrap()), PartitionId(0)), Lineage(line.number("lineage"))));
+            Command::RaiseFences(RaiseFences { fences: vec![fence] })
+        }
+        "note-seed-set" => {
+            Command::NoteSeedSet(NoteSeedSet { node: line.number("node"), version: line.number("version") })
+        }
+        other => panic!("no verb {other:?}"),
+    }
+}
+
+fn service(line: &Line<'_>) -> Command {
+    let (name, revision) = (line.word(2), line.number("revision"));
+    let action = match line.word(1).as_str() {
+        "create" => ServiceAction::Create,
+        "update" => ServiceAction::Update,
+        "delete" => ServiceAction::Delete,
+        "undelete" => ServiceAction::Undelete,
+        "purge" => ServiceAction::Purge,
+        "import" => ServiceAction::Import,
+        "assign" => {
+            return Command::AssignService(AssignService {
+                name,
+                revision,
+                nodes: numbers(&line.value("nodes")),
+            });
+        }
+        other => panic!("no service action {other:?}"),
+    };
+    let definition = line.optional("run").map(|program| Definition {
+        command: vec![program, "--fast".into()],
+        environment: [("KEY".into(), "value".into())].into(),
+        hub: "orders".into(),
+        artifact: line.optional("artifact").map(|url| Artifact { url, sha256: "ab".repeat(32) }),
+        ..Definition::default()
+    });
+    Command::ChangeService(ChangeService {
+        name,
+        revision,
+        action: action.into(),
+        instances: line.optional("instances").unwrap_or(1),
+        labels: line.optional("disk").map(|disk| ("disk".to_owned(), disk)).into_iter().collect(),
+        definition: definition.map(Box::new),
+    })
+}
+
+fn drill(line: &Line<'_>) -> DrillStep {
+    let (id, hub, kind) = (line.number("id"), line.value("hub"), line.value("kind"));
+    match line.word(1).as_str() {
+        "begin" => {
+            DrillStep::Begin(Drill { hub, kind, timeout_seconds: line.number("timeout"), ..Drill::default() })
+        }
+        "update" => {
+            let progress = Progress { state: line.small("state").cast_signed(), ..Progress::default() };
+            DrillStep::Update(UpdateDrill { id, progress, report: Some(StoredReport { json: "{}".into() }) })
+        }
+        "abandon" => DrillStep::Abandon(id),
+        "cleaned" => DrillStep::Cleaned(id),
+        "start-fault" => DrillStep::StartFault(Fault {
+            id,
+            loses_data: kind == "data-loss",
+            kind,
+            hub,
+            target: line.value("target"),
+            seconds: 60,
+            drill: line.number("drill"),
+            ..Fault::default()
+        }),
+        "stop-fault" => DrillStep::StopFault(StopFault { id, error: line.value("error") }),
+        other => panic!("no drill step {other:?}"),
+    }
+}
+
+/// The definition, source and new lineage of a hub with one partition that is founded from a backup.
+fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
+    let (key, lineage) = (vec![1; HUB_KEY_BYTES].into(), line.number("lineage"));
+    let cut = vec![CutPoint { snapshot: 5, index: 9 }];
+    (
+        CreateHub { name: line.word(2), partitions: 1, key, ..CreateHub::default() },
+        Origin { lineage, url: STORE.into(), archive: "a1".into(), cut, supersedes: false },
+        AdoptLineage { lineage, lease: 7, ..AdoptLineage::default() },
+    )
+}
+
+fn restore(line: &Line<'_>) -> Command {
+    let (hub, origin, adopted) = founded(line);
+    let step = match line.word(1).as_str() {
+        "begin" => {
+            let (replaces, requested) = (line.small("replaces"), "latest".into());
+            let job = RestoreJob { hub, origin, requested, replaces, ..RestoreJob::default() };
+            return Command::BeginRestore(Box::new(job));
+        }
+        "assign" => RestoreStep::Assign(line.number("node")),
+        "progress" => RestoreStep::Progress(Transferred { bytes: 1, total: 2 }),
+        "commit" => RestoreStep::Commit(Founding { adopted, digests: vec![42] }),
+        "abort" => RestoreStep::Abort(line.value("why")),
+        "close" => RestoreStep::Close(()),
+        other => panic!("no restore step {other:?}"),
+    };
+    UpdateRestore { id: line.small("id"), attempt: line.number("attempt"), step: Some(step) }.into()
+}
+
+fn link(line: &Line<'_>) -> LinkStep {
+    let nodes = numbers(&line.value("nodes"));
+    match line.word(1).as_str() {
+        "join" => {
+            let config = LinkConfig { cluster: "west".into(), lease_ms: 0 };
+            LinkStep::Join(JoinLink {
+                url: STORE.into(),
+                config,
+                owned: line.small("owned"),
+                ..JoinLink::default()
+            })
+        }
+        "observe" => {
+            LinkStep::Observe(ObservedRecord { number: line.number("record"), ..Default::default() })
+        }
+        "report" => LinkStep::Report(line.value("problem")),
+        "assign" => LinkStep::Assign(Placed { nodes }),
+        "promote" => {
+            let (hub, origin, adopted) = founded(line);
+            let promotion = Promotion { hub, origin, adopted, founders: nodes, keep_days: 7, lease_ms: 0 };
+            LinkStep::Promote(Box::new(promotion))
+        }
+        "retire" => LinkStep::Retire(line.small("id")),
+        "leave" => LinkStep::Leave(()),
+        other => panic!("no link step {other:?}"),
+    }
+}
+
+/// Recovers partition 0 of hub 1 from the replica on node 1.
+fn recovery(line: &Line<'_>) -> Command {
+    let last = Position { term: 1, index: line.number("index") };
+    let selection = Selection { founder: 1, last, ..Selection::default() };
+    let step = match line.word(1).as_str() {
+        "begin" => {
+            return Command::BeginRecovery(Box::new(RecoveryJob {
+                hub: 1,
+                name: line.word(2),
+                lineage: line.number("lineage"),
+                partitions: vec![PartitionRecovery::planned(0, selection)],
+                survivors: vec![1],
+                ..RecoveryJob::default()
+            }));
+        }
+        "sealed" => RecoveryStep::Sealed(SealReport { node: 1, replicas: [(0, Evidence::default())].into() }),
+        "selected" => RecoveryStep::Selected(Selections { partitions: vec![selection] }),
+        "fenced" => RecoveryStep::Fenced(()),
+        "cursors" => {
+            let sent = line.number("sent");
+            let cursors = vec![Cursors { sent, acknowledged: sent, ..Cursors::default() }];
+            RecoveryStep::Cursors(CursorReport {
+                partition: line.small("partition"),
+                cursors,
+                complete_until: None,
+            })
+        }
+        "adopted" => RecoveryStep::Adopted(AdoptedTable::default()),
+        "decide" => {
+            let resolution = line.small("resolution").cast_signed();
+            RecoveryStep::Decide(DataLossDecision { resolution, by: "ann".into(), ..Default::default() })
+        }
+        "replicated" => RecoveryStep::Replicated(()),
+        "thawed" => RecoveryStep::Thawed(()),
+        "abandon" => RecoveryStep::Abandon(()),
+        "blocked" => RecoveryStep::Blocked(line.value("why")),
+        other => panic!("no recovery step {other:?}"),
+    };
+    UpdateRecovery { id: line.small("id"), attempt: line.number("attempt"), step: Some(step) }.into()
+}
+
+fn lines<T>(rows: &[T], describe: impl Fn(&T) -> String) -> String {
+    rows.iter().map(|row| describe(row) + "\n").collect()
+}
+
+/// Answers `show SUBJECT` with one line per row.
+pub(crate) fn show(machine: &Machine, subject: &str) -> String {
+    let hubs = machine.see(|rows| list(rows, None, 100));
+    match subject {
+        "hubs" => lines(&hubs, |it| {
+            let (lineage, deleted) = (it.lineage().0, it.deleted.is_some());
+            format!("{} {} lineage={lineage} deleted={deleted} {:?}", it.id, it.name, it.backup)
+        }),
+        "policies" => lines(&hubs, |it| format!("{} {:?} {:?}", it.name, it.limits, it.recovery)),
+        "workers" => lines(&machine.see(leases), |it| {
+            format!("hub {} last={:?} awaited={}", it.hub, it.last_worker_app, it.awaits_worker)
+        }),
+        "services" => lines(&machine.see(services), |it| {
+            let deleted = it.deleted.is_some();
+            format!(
+                "{} revision={} version={} deleted={deleted} {:?}",
+                it.name, it.revision, it.current, it.assignments
+            )
+        }),
+        "drills" => lines(&machine.see(|rows| drills(rows, 0)).drills, |it| {
+            format!("drill {} {} {:?} cleaned={}", it.id, it.hub, it.progress.state(), it.is_cleaned)
+        }),
+        "restores" => lines(&machine.see(backups).restores, |it| {
+            format!("restore {} {} {:?} attempt={}", it.id, it.hub.name, it.stage(), it.attempt)
+        }),
+        "links" => lines(&machine.see(backups).links, |it| {
+            format!(
+                "link {} reserved={} record={} {:?} {:?}",
+                it.hub, it.reserved, it.observed.number, it.nodes, it.problem
+            )
+        }),
+        "recoveries" => lines(&machine.see(recoveries), |it| {
+            format!("recovery {} {:?} attempt={} loss={:?}", it.id, it.stage(), it.attempt, it.loss())
+        }),
+        other => panic!("cannot show {other:?}"),
+    }
+}
