@@ -66,6 +66,11 @@ pub(super) struct Call {
     hub_name: Option<Box<str>>,
 }
 
+/// Whether Outlast's Rust SDK sent the request.
+pub(super) fn is_rust_sdk(metadata: &MetadataMap) -> bool {
+    metadata.get("x-user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"outlast-sdk-rust/"))
+}
+
 impl Call {
     /// A call whose caller is known and may make it. Nothing of its message has been read.
     pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {

@@ -31,8 +31,7 @@ pub(super) fn of(metadata: &MetadataMap) -> Option<Duration> {
 
 /// The deadline of a whole stream. The Rust SDK sends its limit per message in that header, and enforces it itself.
 pub(super) fn of_stream(metadata: &MetadataMap) -> Option<Duration> {
-    let agent = metadata.get("x-user-agent");
-    of(metadata).filter(|_| !agent.is_some_and(|agent| agent.as_bytes().starts_with(b"outlast-sdk-rust/")))
+    of(metadata).filter(|_| !super::call::is_rust_sdk(metadata))
 }
 
 /// Waits for an answer until the deadline.

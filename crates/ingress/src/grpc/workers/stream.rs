@@ -18,13 +18,14 @@ use server::peers::work::Items;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::dapr::work_items::DaprWorker;
 use super::other_apps::{self, AdmittedWorker};
 use super::tokenless::Tokenless;
 use super::{dotnet, item_size, older_form};
-use crate::grpc::call::Call;
+use crate::grpc::call::{Call, is_rust_sdk};
 use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
 
@@ -54,6 +55,7 @@ pub(super) async fn open(
     }
     let asks_for_nothing = request == proto::GetWorkItemsRequest::default();
     let dapr = DaprWorker::of(&call, &request);
+    let request = without_empty_filters(request, &call.metadata);
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
     worker.item_bytes_max = item_size::limit_of(&call)?.or(default_limit);
     if keeps && worker.past == Past::Streamed {
@@ -110,6 +112,18 @@ fn bytes_of(filter: &Filter) -> u32 {
     let named = [turns, activities, batches].into_iter().flatten();
     let texts = named.flat_map(|(name, versions)| versions.iter().chain([name]));
     u32::try_from(texts.map(|text| text.len() + ENTRY_BYTES).sum::<usize>()).unwrap_or(u32::MAX)
+}
+
+/// Three empty lists mean "no filtering": the .NET SDK sends them by default. The Rust SDK sends them only for a
+/// worker that has registered nothing, which must not receive work.
+fn without_empty_filters(
+    mut request: proto::GetWorkItemsRequest,
+    metadata: &MetadataMap,
+) -> proto::GetWorkItemsRequest {
+    request
+        .work_item_filters
+        .take_if(|it| *it == proto::WorkItemFilters::default() && !is_rust_sdk(metadata));
+    request
 }
 
 fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) -> Result<Worker, Status> {
@@ -267,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_without_filters_takes_everything_and_one_with_an_empty_filter_nothing() {
+    fn empty_filters_accept_everything_except_from_the_rust_sdk() {
         let without = worker(proto::GetWorkItemsRequest::default(), Default::default()).expect("a worker");
         assert_eq!(without.filter, Filter::Everything);
         let empty = proto::GetWorkItemsRequest {
@@ -275,7 +289,13 @@ mod tests {
             capabilities: vec![1, 77],
             ..Default::default()
         };
-        let empty = worker(empty, Default::default()).expect("a worker");
+        let from = |sdk: &str| {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("x-user-agent", sdk.parse().expect("a header"));
+            worker(without_empty_filters(empty.clone(), &metadata), Default::default()).expect("a worker")
+        };
+        assert_eq!(from("durabletask-dotnet/1.28.0").filter, Filter::Everything);
+        let empty = from("outlast-sdk-rust/0.1.0");
         assert_eq!(
             empty.filter,
             Filter::Named { turns: Names::new(), activities: Names::new(), batches: Names::new() }

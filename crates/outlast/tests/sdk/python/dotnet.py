@@ -195,6 +195,7 @@ class Program:
 
     def work(self, package, until, filters=None):
         """Does what there is to do until `until` says that it is enough."""
+        filters = filters or pb.WorkItemFilters()
         request = pb.GetWorkItemsRequest(capabilities=[pb.WORKER_CAPABILITY_HISTORY_STREAMING], workItemFilters=filters)
         stream = self.stub.GetWorkItems(request, timeout=DEADLINE)
         while not until():
