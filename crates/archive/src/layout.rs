@@ -28,6 +28,16 @@ use crate::{Error, Listed, Store, frame};
 /// Catalog snapshots that are kept per cluster.
 const CATALOGS_KEPT: usize = 100;
 
+/// The top-level folders of a backup location.
+pub const FOLDERS: [&str; 8] =
+    ["archives", "catalogs", "data", "link-requests", "links", "lost-catalogs", "probes", "recoveries"];
+
+/// The path of the descriptor of the archive that contains the object at `path`, if an archive does.
+pub fn descriptor_of(path: &str) -> Option<String> {
+    let (archive, _) = path.strip_prefix("data/")?.split_once('/')?;
+    Some(format!("archives/{archive}"))
+}
+
 /// A backup location, which may hold the archives of several hubs and clusters.
 #[derive(Debug, Clone)]
 pub struct Bucket {
@@ -204,6 +214,12 @@ impl Archive {
 
     pub(crate) fn page_path(&self, partition: u32, name: &str) -> String {
         self.partition_path(partition, &format!("pages/{name}"))
+    }
+
+    /// Whether the store holds this archive, even if it has lost the descriptor.
+    pub async fn exists(&self) -> Result<bool, Error> {
+        Ok(self.bucket.store.get(&format!("archives/{}", self.id)).await?.is_some()
+            || !self.bucket.list(&self.partition_path(0, "snapshots")).await?.is_empty())
     }
 
     /// A corrupt head counts as none, which only shortens the range of restore points.

@@ -21,6 +21,6 @@ mod timeline;
 pub mod writer;
 
 pub use error::{Error, show_time};
-pub use layout::{Archive, Bucket};
+pub use layout::{Archive, Bucket, FOLDERS, descriptor_of};
 pub use store::{Listed, Store};
 pub use timeline::{Cut, RestoreRange, Timeline};

@@ -12,9 +12,11 @@ use engine::id::HubId;
 use engine::partition::maintenance::Operation;
 use futures_util::future::join_all;
 
+use super::uploader::archive_not_found;
 use super::{BackupError, BackupService, SURVEY_EVERY};
 use crate::node::Hub;
 use crate::observe::codes;
+use crate::partition::maintenance::MaintenanceStatus;
 
 /// What this leader has already done, so that an unchanged catalog costs no request to a store or a partition.
 #[derive(Default)]
@@ -69,7 +71,8 @@ impl BackupService {
             return Ok(false);
         }
         // Partitions are configured even if the store fails, so that they retain their logs and report the error.
-        let described = if view.backup.is_enabled() { self.describe(&view).await } else { Ok(()) };
+        let described =
+            if view.backup.is_enabled() { self.publish_descriptor(&view, &hub).await } else { Ok(()) };
         if hub
             .maintenance_of_all()
             .await?
@@ -79,6 +82,22 @@ impl BackupService {
             hub.maintain_all(&Operation::Configure(view.backup)).await?;
         }
         described.map(|()| true)
+    }
+
+    /// Does not start an archive again in a store that lacks its earlier uploads: the new segments would have no base.
+    async fn publish_descriptor(&self, view: &HubView, hub: &Hub) -> Result<(), BackupError> {
+        let has_uploaded = |it: &MaintenanceStatus| {
+            it.state.config.archive == view.backup.archive && it.state.progress.run > 0
+        };
+        let archive = self.archive_of(view)?;
+        // The second look covers a new archive that another node has started meanwhile.
+        if !archive.exists().await?
+            && hub.maintenance_of_all().await?.iter().any(has_uploaded)
+            && !archive.exists().await?
+        {
+            return Err(archive_not_found(&view.backup).into());
+        }
+        self.describe(view).await
     }
 
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {

@@ -50,17 +50,18 @@ impl BackupService {
             )));
         }
         let bucket = self.bucket(location.url())?;
-        if let Some(directory) = location.directory() {
-            if std::path::absolute(&self.node.config().node.data_dir)
+        if let Some(directory) = location.directory()
+            && std::path::absolute(&self.node.config().node.data_dir)
                 .is_ok_and(|data| directory.starts_with(data))
-            {
-                return Err(BackupError::Location(
-                    "a backup inside the data directory would be lost with it".to_owned(),
-                ));
-            }
-            // Created here, because only this call restricts it to its owner.
-            let failed = |why| Error::Unavailable(format!("cannot create {}: {why}", directory.display()));
-            platform.disk.create_dir_all(directory).map_err(failed)?;
+        {
+            return Err(BackupError::Location(
+                "a backup inside the data directory would be lost with it".to_owned(),
+            ));
+        }
+        // If a location that is in use looks new, it is not mounted, and the probe must fail.
+        let uses_location = |hub: &HubView| hub.deleted.is_none() && hub.backup.url == location.url();
+        if !self.node.hubs().await?.iter().any(uses_location) {
+            self.client(location.url())?.initialize().await?;
         }
         bucket.probe(platform.entropy.next_u64()).await?;
         Ok(SetBackup { hub: hub.to_owned(), url: location.url().to_owned(), keep_days, nonce: self.nonce() })

@@ -126,19 +126,20 @@ impl BackupService {
         {}
     }
 
+    fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, BackupError> {
+        self.stores.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)
+    }
+
     /// Connects to a backup location.
     pub fn bucket(&self, url: &str) -> Result<Bucket, BackupError> {
         self.node.faults.check_archive(None)?;
-        let store =
-            self.stores.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)?;
+        let store = self.client(url)?;
         Ok(Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) })
     }
 
     /// Deletes every object at a drill's scratch location.
     pub(crate) async fn empty_location(&self, url: &str) -> Result<(), BackupError> {
-        let store =
-            self.stores.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)?;
-        Ok(store.delete_all().await?)
+        Ok(self.client(url)?.delete_all().await?)
     }
 
     /// The archive that a hub currently writes.

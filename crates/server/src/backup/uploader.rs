@@ -16,12 +16,18 @@ use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 
 use super::BackupError;
+use super::store::MOUNT_ADVICE;
 use crate::observe::codes;
 use crate::partition::maintenance::MaintenanceStatus;
 use crate::partition::messages::Unavailable;
 
 /// Upload intervals between two heartbeats: a minute by default.
 const HEARTBEAT_INTERVALS: u32 = 12;
+
+/// The error for a store that lacks the archive to which a hub uploads.
+pub(super) fn archive_not_found(BackupConfig { url, archive, .. }: &BackupConfig) -> Error {
+    Error::Unavailable(format!("this node does not find archives/{archive} under {url}; {MOUNT_ADVICE}"))
+}
 
 /// The node on which an [`Uploader`] runs. It may have lost the leadership without knowing.
 pub trait Host {
@@ -140,10 +146,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             self.host.propose(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
         }
         archive.bucket.open(&archive.id).await.map_err(|error| match error {
-            Error::Missing(path) => Error::Unavailable(format!(
-                "this node does not find {path} under {}; every node must reach the same store, so a directory must be a shared mount",
-                state.config.url
-            )),
+            Error::Missing(_) => archive_not_found(&state.config),
             other => other,
         })?;
         let newest = match self.heartbeat {

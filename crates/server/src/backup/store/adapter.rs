@@ -4,20 +4,17 @@ use std::time::Duration;
 
 use archive::{Error, Listed, Store};
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{TryFutureExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
-use tokio::sync::Semaphore;
 
-/// Concurrent requests per store. A directory takes a thread for each.
-const REQUESTS_MAX: usize = 32;
+use super::Client;
+use super::limiter::RequestLimiter;
 
-pub(in crate::backup) struct Adapter {
+pub(super) struct Adapter {
     store: Box<dyn ObjectStore>,
     prefix: Path,
-    requests: Semaphore,
-    /// Longer than an HTTP request with its retries; it ends waits for a hung file system.
-    deadline: Duration,
+    limiter: RequestLimiter,
 }
 
 impl std::fmt::Debug for Adapter {
@@ -29,16 +26,7 @@ impl std::fmt::Debug for Adapter {
 
 impl Adapter {
     pub(super) fn new(store: Box<dyn ObjectStore>, prefix: Path, request_timeout: Duration) -> Self {
-        Self { store, prefix, requests: Semaphore::new(REQUESTS_MAX), deadline: request_timeout * 3 }
-    }
-
-    /// Deletes everything below the prefix.
-    pub(in crate::backup) async fn delete_all(&self) -> Result<(), Error> {
-        let mut objects = self.store.list(Some(&self.prefix));
-        while let Some(object) = self.request(objects.try_next()).await? {
-            self.request(self.store.delete(&object.location)).await?;
-        }
-        Ok(())
+        Self { store, prefix, limiter: RequestLimiter::new(request_timeout) }
     }
 
     /// `Path::from` escapes `..`, so a name from a caller or an object cannot leave the prefix.
@@ -47,12 +35,23 @@ impl Adapter {
     }
 
     async fn request<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
-        let limited = async {
-            let _permit = self.requests.acquire().await;
-            request.await.map_err(|error| classify(&error))
-        };
-        let late = |_| Error::Unavailable(format!("no response within {:?}", self.deadline));
-        tokio::time::timeout(self.deadline, limited).await.map_err(late)?
+        self.limiter.run(request.map_err(|error| classify(&error))).await
+    }
+}
+
+#[async_trait::async_trait]
+impl Client for Adapter {
+    /// A bucket must exist already, and a prefix needs no preparation.
+    async fn initialize(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn delete_all(&self) -> Result<(), Error> {
+        let mut objects = self.store.list(Some(&self.prefix));
+        while let Some(object) = self.request(objects.try_next()).await? {
+            self.request(self.store.delete(&object.location)).await?;
+        }
+        Ok(())
     }
 }
 
@@ -110,7 +109,7 @@ impl Store for Adapter {
     }
 }
 
-/// Listings and directories report every failure as `Generic`, so the text has to decide too.
+/// Listings report every failure as `Generic`, so the text has to decide too.
 fn classify(error: &object_store::Error) -> Error {
     use object_store::Error::{NotImplemented, PermissionDenied, Unauthenticated};
     let text = redact(&error.to_string());

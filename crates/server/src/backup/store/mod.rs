@@ -1,7 +1,11 @@
 //! Builds and caches object store clients from a URL, the environment and `backup.credentials_file`.
 
 mod adapter;
+mod directory;
+#[cfg(test)]
+mod directory_tests;
 mod http;
+mod limiter;
 mod location;
 
 use std::collections::BTreeMap;
@@ -11,11 +15,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::local::LocalFileSystem;
 use object_store::{ObjectStore, RetryConfig};
 use platform::{Disk, Mode};
 
 use self::adapter::Adapter;
+use self::directory::Directory;
 use self::http::Transport;
 use self::location::Backend;
 pub use self::location::Location;
@@ -26,11 +30,25 @@ const CREDENTIALS_BYTES_MAX: usize = 64 << 10;
 const CLIENTS_MAX: usize = 64;
 const PREFIXES: [&str; 3] = ["aws_", "azure_", "google_"];
 
+/// The next steps when a location lacks what this cluster has written there.
+pub(super) const MOUNT_ADVICE: &str = "check that every node reaches the same store, which for a directory means a \
+    shared mount. If the store is lost, run `outlast backup disable` for all hubs that use it, and then \
+    `outlast backup enable`";
+
+/// A store, with the operations on its whole location.
+#[async_trait::async_trait]
+pub(super) trait Client: archive::Store {
+    /// Prepares a location for its first backup. Existing objects stay.
+    async fn initialize(&self) -> Result<(), archive::Error>;
+    /// Deletes every object.
+    async fn delete_all(&self) -> Result<(), archive::Error>;
+}
+
 type Options = BTreeMap<String, String>;
 
 /// Clients by URL and credentials. A client keeps its connections and access tokens.
 #[derive(Default)]
-pub(super) struct Stores(Mutex<BTreeMap<(String, Options), Arc<Adapter>>>);
+pub(super) struct Stores(Mutex<BTreeMap<(String, Options), Arc<dyn Client>>>);
 
 impl std::fmt::Debug for Stores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -45,7 +63,7 @@ impl Stores {
         location: &Location,
         config: &config::Backup,
         disk: &dyn Disk,
-    ) -> Result<Arc<Adapter>, BackupError> {
+    ) -> Result<Arc<dyn Client>, BackupError> {
         let read = |path: &Path| {
             read_options(disk, path).map_err(|why| {
                 BackupError::Location(format!("cannot use backup.credentials_file {}: {why}", path.display()))
@@ -57,22 +75,21 @@ impl Stores {
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
-        let store = build(&location.backend, &key.1, config).map_err(|why| {
+        let client = build(location, &key.1, config).map_err(|why| {
             BackupError::Location(format!("the node's settings for {} are invalid: {why}", key.0))
         })?;
         if clients.len() >= CLIENTS_MAX {
             clients.clear();
         }
-        let adapter = Adapter::new(store, location.prefix.clone(), config.request_timeout);
-        Ok(clients.entry(key).or_insert(Arc::new(adapter)).clone())
+        Ok(clients.entry(key).or_insert(client).clone())
     }
 }
 
 fn build(
-    backend: &Backend,
+    location: &Location,
     options: &Options,
     config: &config::Backup,
-) -> object_store::Result<Box<dyn ObjectStore>> {
+) -> object_store::Result<Arc<dyn Client>> {
     // The three builders have the same methods and no common trait.
     macro_rules! configure {
         ($builder:expr, $prefix:expr) => {{
@@ -90,8 +107,8 @@ fn build(
         }};
     }
     let [aws, azure, google] = PREFIXES;
-    Ok(match backend {
-        Backend::Directory(_) => Box::new(LocalFileSystem::new().with_fsync(true)),
+    let store: Box<dyn ObjectStore> = match &location.backend {
+        Backend::Directory(path) => return Ok(Arc::new(Directory::new(path, config.request_timeout))),
         Backend::S3(name) => {
             Box::new(configure!(AmazonS3Builder::from_env(), aws).with_bucket_name(name).build()?)
         }
@@ -101,7 +118,8 @@ fn build(
         Backend::Google(name) => Box::new(
             configure!(GoogleCloudStorageBuilder::from_env(), google).with_bucket_name(name).build()?,
         ),
-    })
+    };
+    Ok(Arc::new(Adapter::new(store, location.prefix.clone(), config.request_timeout)))
 }
 
 fn read_options(disk: &dyn Disk, path: &Path) -> std::io::Result<Options> {

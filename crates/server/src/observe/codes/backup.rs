@@ -12,9 +12,9 @@ super::codes! { BACKUP_CODES
         "Use `file:///DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or `gs://BUCKET/PREFIX`. Put credentials and endpoints in the node's environment or in `backup.credentials_file`, never in the URL."
     }
     Error BACKUP_STORE_UNAVAILABLE "OL-6003" "backup store is unavailable" {
-        "The store is unreachable, too slow or full, or the bucket does not exist."
+        "The store is unreachable, too slow or full, the bucket does not exist, or the directory is not mounted."
         "The operation did not finish. Task hubs keep accepting writes."
-        "Check the endpoint, the bucket, its free space and `backup.request_timeout`, then retry."
+        "Check the endpoint, the bucket or mount, its free space and `backup.request_timeout`, then retry."
     }
     Error BACKUP_STORE_DENIED "OL-6004" "backup store denied access" {
         "The node's credentials are wrong or expired, or lack a permission."
@@ -90,5 +90,10 @@ super::codes! { BACKUP_CODES
         "No restore has this id. Only the receipts of recent restores are kept."
         "Nothing was changed."
         "List restores with `outlast backup restores`."
+    }
+    Warning BACKUP_READABLE "OL-6019" "backup directory is readable by other users" {
+        "The node cannot restrict the permissions of the named folders: another user owns them, or the file system ignores permissions."
+        "Backups continue. Local users can read payloads and the variables of hosted services."
+        "Run `chmod go= FOLDER` as the owner, or restrict the mount, for example with `dir_mode=0700` for SMB."
     }
 }
