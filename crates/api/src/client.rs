@@ -1,7 +1,6 @@
 //! Typed requests that are independent of any transport.
 
 use std::borrow::Cow;
-use std::marker::PhantomData;
 
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -19,6 +18,19 @@ pub fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
+fn encode_query(fields: &Value) -> String {
+    let repeated = fields.as_object().into_iter().flatten().flat_map(|(name, value)| {
+        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        values.iter().map(move |value| (name, value))
+    });
+    let pairs = repeated.filter_map(|(name, value)| match value {
+        Value::Null | Value::Bool(false) => None,
+        Value::String(text) => Some(format!("{name}={}", percent_encode(text))),
+        other => Some(format!("{name}={}", percent_encode(&other.to_string()))),
+    });
+    pairs.collect::<Vec<_>>().join("&")
+}
+
 /// An HTTP request whose successful response decodes to `T`.
 #[derive(Debug, Clone)]
 #[must_use = "a request does nothing until it is sent"]
@@ -33,27 +45,22 @@ pub struct Request<T> {
     pub headers: Vec<(&'static str, String)>,
     /// Body, to be sent as `application/json`.
     pub body: Option<String>,
-    response: PhantomData<fn() -> T>,
+    decoder: Decoder<T>,
+}
+
+/// Decodes the body of a 2xx response. Passing it as a pointer compiles it once, in this crate, for all clients.
+pub type Decoder<T> = fn(&[u8]) -> serde_json::Result<T>;
+
+/// An empty body decodes as `()` or `None`.
+fn decode<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+    serde_json::from_slice(if body.is_empty() { b"null" } else { body })
 }
 
 impl<T> Request<T> {
-    pub(crate) fn new(method: Method, path: String) -> Self {
-        Self { method, path, query: String::new(), headers: Vec::new(), body: None, response: PhantomData }
-    }
-
     /// Omits unset parameters and flags, which an older server would reject if it did not know them.
     pub(crate) fn with_query<Q: Serialize>(self, query: &Q) -> Self {
         let fields = serde_json::to_value(query).expect("query types serialize to JSON");
-        let repeated = fields.as_object().into_iter().flatten().flat_map(|(name, value)| {
-            let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-            values.iter().map(move |value| (name, value))
-        });
-        let pairs = repeated.filter_map(|(name, value)| match value {
-            Value::Null | Value::Bool(false) => None,
-            Value::String(text) => Some(format!("{name}={}", percent_encode(text))),
-            other => Some(format!("{name}={}", percent_encode(&other.to_string()))),
-        });
-        Self { query: pairs.collect::<Vec<_>>().join("&"), ..self }
+        Self { query: encode_query(&fields), ..self }
     }
 
     pub(crate) fn with_body<B: Serialize + ?Sized>(self, body: Option<&B>) -> Self {
@@ -78,18 +85,28 @@ impl<T> Request<T> {
         self
     }
 
-    /// If `enabled`, lets the node queue the write when the partition leader is unreachable.
-    pub fn or_queue(self, enabled: bool) -> Request<MaybeQueued<T>> {
-        let Self { method, path, query, mut headers, body, .. } = self;
-        headers.extend(enabled.then(|| ("outlast-when-unreachable", "queue".to_owned())));
-        Request { method, path, query, headers, body, response: PhantomData }
+    /// Decodes the body of a 2xx response.
+    pub fn decode(&self, body: &[u8]) -> serde_json::Result<T> {
+        (self.decoder)(body)
+    }
+
+    /// Separates the request from its response type, so that a transport need not be generic.
+    pub fn split(self) -> (Request<()>, Decoder<T>) {
+        let Self { method, path, query, headers, body, decoder } = self;
+        (Request { method, path, query, headers, body, decoder: |_| Ok(()) }, decoder)
     }
 }
 
 impl<T: DeserializeOwned> Request<T> {
-    /// Decodes the body of a 2xx response. An empty body decodes as `()` or `None`.
-    pub fn decode(&self, body: &[u8]) -> serde_json::Result<T> {
-        serde_json::from_slice(if body.is_empty() { b"null" } else { body })
+    pub(crate) fn new(method: Method, path: String) -> Self {
+        Self { method, path, query: String::new(), headers: Vec::new(), body: None, decoder: decode }
+    }
+
+    /// If `enabled`, lets the node queue the write when the partition leader is unreachable.
+    pub fn or_queue(self, enabled: bool) -> Request<MaybeQueued<T>> {
+        let Self { method, path, query, mut headers, body, .. } = self;
+        headers.extend(enabled.then(|| ("outlast-when-unreachable", "queue".to_owned())));
+        Request { method, path, query, headers, body, decoder: decode }
     }
 }
 

@@ -47,7 +47,7 @@ mod upgrade;
 
 pub use access::*;
 pub use backup::*;
-pub use client::{MaybeQueued, Operation, Request, percent_encode};
+pub use client::{Decoder, MaybeQueued, Operation, Request, percent_encode};
 pub use cluster::*;
 pub use collections::*;
 pub use data_loss::*;

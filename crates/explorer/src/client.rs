@@ -62,8 +62,9 @@ pub(crate) struct Client<'a> {
 }
 
 impl Client<'_> {
-    pub(crate) async fn call<T: DeserializeOwned>(&self, request: api::Request<T>) -> Result<T> {
-        decode(&self.send(request.into()).await?)
+    pub(crate) async fn call<T>(&self, request: api::Request<T>) -> Result<T> {
+        let (request, decode) = request.split();
+        decode(&self.send(request.into()).await?).map_err(|error| unreadable(&error))
     }
 
     /// Returns the body of a successful response.
@@ -92,7 +93,9 @@ impl Client<'_> {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|error| {
-        problem(502, "unreadable API response", error.to_string(), "Use the command line for this request.")
-    })
+    serde_json::from_slice(body).map_err(|error| unreadable(&error))
+}
+
+pub(crate) fn unreadable(error: &serde_json::Error) -> Problem {
+    problem(502, "unreadable API response", error.to_string(), "Use the command line for this request.")
 }

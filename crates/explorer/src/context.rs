@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use api::Session;
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 
-use crate::client::{Call, Client, Result, decode};
+use crate::client::{Call, Client, Result, unreadable};
 use crate::params::{Params, url};
 
 /// Longer than an election.
@@ -49,8 +48,9 @@ impl<'a> Context<'a> {
     }
 
     /// Reads from the leader, or else from the local replica. The page must show the response's `as_of`.
-    pub(crate) async fn read<T: DeserializeOwned>(&self, request: api::Request<T>) -> Result<T> {
-        decode(&self.read_bytes(request.into()).await?)
+    pub(crate) async fn read<T>(&self, request: api::Request<T>) -> Result<T> {
+        let (request, decode) = request.split();
+        decode(&self.read_bytes(request.into()).await?).map_err(|error| unreadable(&error))
     }
 
     async fn read_bytes(&self, call: Call) -> Result<Bytes> {

@@ -26,8 +26,10 @@ use super::App;
 use super::extract::{Json, NamePath, NumberPath, Params, page_size};
 use super::permits::{Need, permit};
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
-use super::stale_reads::{AgeMax, ReadMode};
+use super::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use super::stale_reads::AgeMax;
+use super::stale_reads::ReadMode;
 
 /// Actor names that the audit log reserves for loopback callers, nodes, the cluster and the join token.
 const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
@@ -46,7 +48,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Lists credentials.
 ///
 /// A caller scoped to some task hubs sees only credentials limited to those hubs.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/credentials",
     tag = "access", operation_id = "listCredentials",
     responses((status = 200, body = CredentialList))
@@ -59,7 +61,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Proble
 /// Creates a credential.
 ///
 /// The token is returned only in this response.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/credentials",
     tag = "access", operation_id = "createCredential",
     request_body = NewCredential,
@@ -106,7 +108,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
 /// Revokes a credential.
 ///
 /// All nodes reject it within seconds and end its open calls.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/credentials/{name}",
     tag = "access", operation_id = "revokeCredential",
     params(("name" = String, Path)),
@@ -156,7 +158,7 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 }
 
 /// Lists open two-person approval requests.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/approvals",
     tag = "access", operation_id = "listApprovals",
     responses((status = 200, body = ApprovalList))
@@ -172,7 +174,7 @@ async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Pro
 /// Approves another person's request.
 ///
 /// The requester must then repeat the operation.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/approvals/{number}",
     tag = "access", operation_id = "approve",
     params(("number" = u64, Path)),
@@ -194,7 +196,7 @@ async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Resu
 /// Lists audit events.
 ///
 /// Each event's hash covers the previous one.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/audit",
     tag = "access", operation_id = "listDeeds",
     params(AuditQuery, AgeMax),

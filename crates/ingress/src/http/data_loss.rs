@@ -10,7 +10,7 @@ use super::App;
 use super::extract::{HubPath, Json, NumberPath};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Records the decision about a recovery's data loss.
 ///
 /// `keep` thaws the partitions. `restore` keeps them frozen and overrules the handler; it does not start the restore.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/recoveries/{number}/decision",
     tag = "cluster", operation_id = "decideRecovery",
     params(("number" = u32, Path)),
@@ -45,7 +45,7 @@ async fn decide(
 /// Lists the parent, child, lock and call relations that data loss has broken.
 ///
 /// It reads every instance and entity of a task hub that was ever recovered.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/broken-relations",
     tag = "cluster", operation_id = "listBrokenRelations",
     params(("hub" = String, Path)),
@@ -60,7 +60,7 @@ async fn relations(
 }
 
 /// Returns a task hub's recovery policy.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/recovery-policy",
     tag = "cluster", operation_id = "showRecoveryPolicy",
     params(("hub" = String, Path)),
@@ -75,7 +75,7 @@ async fn show_policy(
 }
 
 /// Changes a task hub's quorum loss wait or data-loss handler.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/recovery-policy",
     tag = "cluster", operation_id = "setRecoveryPolicy",
     params(("hub" = String, Path)),

@@ -11,7 +11,7 @@ use super::App;
 use super::extract::{Json, NumberPath};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists active and recent faults, and the nodes that accept faults.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/faults",
     tag = "cluster", operation_id = "listFaults",
     responses((status = 200, body = FaultList))
@@ -39,7 +39,7 @@ async fn list_faults(State(app): State<App>) -> Result<JsonBody<FaultList>, Prob
 /// Injects a fault, which expires automatically.
 ///
 /// Quorum loss, data loss and `force` also need the recovery-admin role.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/faults",
     tag = "cluster", operation_id = "startFault",
     request_body = NewFault,
@@ -57,7 +57,7 @@ async fn start_fault(
 }
 
 /// Ends a fault before it expires.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/faults/{number}",
     tag = "cluster", operation_id = "stopFault",
     params(("number" = u32, Path)),
@@ -70,7 +70,7 @@ async fn stop_fault(State(app): State<App>, NumberPath(id): NumberPath) -> Resul
 }
 
 /// Lists running and recent drills.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/drills",
     tag = "cluster", operation_id = "listDrills",
     responses((status = 200, body = DrillList))
@@ -83,7 +83,7 @@ async fn list_drills(State(app): State<App>) -> Result<JsonBody<DrillList>, Prob
 /// Registers a drill and reserves its scratch hub.
 ///
 /// `outlast drill run` calls this, and then runs the drill through the other operations.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/drills",
     tag = "cluster", operation_id = "beginDrill",
     request_body = NewDrill,
@@ -98,7 +98,7 @@ async fn begin_drill(
 }
 
 /// Returns a drill with its report.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/drills/{number}",
     tag = "cluster", operation_id = "showDrill",
     params(("number" = u32, Path)),
@@ -112,7 +112,7 @@ async fn show_drill(State(app): State<App>, NumberPath(id): NumberPath) -> Resul
 /// Renews or ends a drill.
 ///
 /// A drill that is not renewed within `drills.timeout` is aborted.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/drills/{number}",
     tag = "cluster", operation_id = "updateDrill",
     params(("number" = u32, Path)),

@@ -16,7 +16,7 @@ use super::App;
 use super::extract::{HubPath, Json, NumberPath, Params};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -32,7 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the links that this cluster is part of.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/links",
     tag = "links", operation_id = "listLinks",
     responses((status = 200, body = LinkList))
@@ -43,7 +43,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<LinkList>, Problem> {
 }
 
 /// Returns a task hub's link, with the standby's lag.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/link",
     tag = "links", operation_id = "showLink",
     params(("hub" = String, Path)),
@@ -55,7 +55,7 @@ async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<
 }
 
 /// Makes this cluster the standby of a task hub in another cluster.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/link",
     tag = "links", operation_id = "createLink",
     params(("hub" = String, Path)),
@@ -75,7 +75,7 @@ async fn create(
 /// Ends a link.
 ///
 /// The owner keeps the task hub, and the standby discards its copy. Each cluster removes the link shortly afterwards.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/link",
     tag = "links", operation_id = "deleteLink",
     params(("hub" = String, Path), DeleteLinkQuery),
@@ -99,7 +99,7 @@ async fn remove(
 /// Asks the owner to hand a task hub to this cluster without loss.
 ///
 /// Poll the link while its state is `switching_over` or `promoting`. Its role then tells whether ownership has moved.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/link/switchover",
     tag = "links", operation_id = "switchOver",
     params(("hub" = String, Path)),
@@ -119,7 +119,7 @@ async fn switch_over(
 }
 
 /// Returns what a failover to this cluster would lose now.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/link/failover",
     tag = "links", operation_id = "planFailover",
     params(("hub" = String, Path)),
@@ -136,7 +136,7 @@ async fn plan_failover(
 /// Takes a task hub over without its owner.
 ///
 /// It continues without the caller. Poll the link while its state is `failing_over` or `promoting`.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/link/failover",
     tag = "links", operation_id = "failOver",
     params(("hub" = String, Path)),
@@ -153,7 +153,7 @@ async fn fail_over(
 }
 
 /// Returns the receipt of a switchover or failover, with the lost requests.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/link/receipts/{number}",
     tag = "links", operation_id = "showLinkReceipt",
     params(("hub" = String, Path), ("number" = u64, Path)),

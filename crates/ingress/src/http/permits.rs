@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn every_route_says_what_it_needs() {
-        let documents = [super::super::document(), functions::openapi::document()];
+        let documents = [super::super::document(), functions::description::document()];
         let routes = documents.iter().flat_map(|document| {
             let document: Value = serde_json::from_str(document).expect("the description is JSON");
             let paths = document["paths"].as_object().expect("there are paths").clone();

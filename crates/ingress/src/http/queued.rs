@@ -11,16 +11,16 @@ use http::{HeaderValue, StatusCode};
 use server::auth::{Action, Resource};
 use server::node::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use server::observe::{codes, rfc3339};
-use utoipa::IntoParams;
 
 use super::extract::NumberPath;
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 use super::{App, functions};
 
 /// Describes the header in OpenAPI.
-#[derive(Debug, IntoParams)]
+#[cfg(test)]
+#[derive(Debug, utoipa::IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct WhenUnreachable {
     /// With `queue`, if the partition leader is unreachable, the node stores the write, returns 202 and sends
@@ -81,7 +81,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Lists this node's pending and recent queued writes.
 ///
 /// Only task hubs the caller may read are included.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/queued",
     tag = "node", operation_id = "listQueued",
     responses((status = 200, body = QueuedWriteList))
@@ -96,7 +96,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Probl
 /// Resends a queued write whose outcome is unknown.
 ///
 /// Check first that it was not applied.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/queued/{number}/send",
     tag = "node", operation_id = "sendQueued",
     params(("number" = u64, Path)),
@@ -110,7 +110,7 @@ async fn send(
 }
 
 /// Drops a queued write.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/queued/{number}",
     tag = "node", operation_id = "dropQueued",
     params(("number" = u64, Path)),

@@ -15,7 +15,7 @@ use super::App;
 use super::extract::{HubPath, Json, NumberPath};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Plans the recovery of partitions that have lost their quorum.
 ///
 /// It changes nothing.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/recovery-plans",
     tag = "cluster", operation_id = "planRecovery",
     params(("hub" = String, Path)),
@@ -50,7 +50,7 @@ async fn plan(
 /// Starts a recovery that was planned with the same request.
 ///
 /// It cannot be undone, and continues without the caller. Repeating the request returns the same recovery.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/recoveries",
     tag = "cluster", operation_id = "startRecovery",
     params(("hub" = String, Path)),
@@ -79,7 +79,7 @@ async fn start(
 }
 
 /// Lists running recoveries and the receipts of recent ones.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/recoveries",
     tag = "cluster", operation_id = "listRecoveries",
     responses((status = 200, body = RecoveryList))
@@ -90,7 +90,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<RecoveryList>, Problem>
 }
 
 /// Returns a running recovery or its receipt.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/recoveries/{number}",
     tag = "cluster", operation_id = "showRecoveryReceipt",
     params(("number" = u32, Path)),
@@ -111,7 +111,7 @@ async fn receipts(app: &App) -> Result<Vec<Recovery>, Problem> {
 }
 
 /// Lists the messages that recoveries have parked.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/parked-messages",
     tag = "cluster", operation_id = "listParkedMessages",
     params(("hub" = String, Path)),
@@ -129,7 +129,7 @@ async fn list_parked(
 }
 
 /// Resends or drops parked messages.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/parked-messages/resolve",
     tag = "cluster", operation_id = "resolveParkedMessages",
     params(("hub" = String, Path)),

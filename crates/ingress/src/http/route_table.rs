@@ -6,40 +6,38 @@ use axum::handler::Handler;
 use axum::response::Response;
 use axum::routing::on;
 use futures_util::future::BoxFuture;
-use utoipa::Modify;
-use utoipa::openapi::OpenApi;
-use utoipa::openapi::path::{HttpMethod, Operation, PathItem};
-use utoipa_axum::PathItemExt as _;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
+use http::Method;
+pub(super) use route_macros::route;
+#[cfg(test)]
+use {utoipa::Modify, utoipa::openapi::OpenApi, utoipa_axum::router::OpenApiRouter};
 
 use super::App;
 use super::permits::Need;
 
 /// A handler with its OpenAPI entry, and the permission it requires.
 pub(super) struct Route {
-    pub(super) methods: Vec<HttpMethod>,
-    pub(super) path: String,
+    /// Method and path template.
+    pub(super) endpoint: (&'static str, &'static str),
     pub(super) handler: ErasedHandler,
     pub(super) need: Need,
-    /// Builds the OpenAPI entry on demand, since all entries together take megabytes.
-    pub(super) describe: fn(ErasedHandler) -> UtoipaMethodRouter<App>,
+    #[cfg(test)]
+    pub(super) describe: fn(ErasedHandler) -> utoipa_axum::router::UtoipaMethodRouter<App>,
 }
 
-/// Lists `handler => permission` pairs. Method and path come from the handler's `#[utoipa::path]`.
+/// Lists `handler => permission` pairs. Method and path come from the handler's `#[route]`.
 macro_rules! declare_routes {
     ($($handler:ident => $need:expr),* $(,)?) => {
-        vec![$({
-            utoipa_axum::paste! { type Declared = [<__path_ $handler>]; }
+        vec![$(
             $crate::http::route_table::Route {
-                methods: <Declared as utoipa::Path>::methods(),
-                path: <Declared as utoipa::Path>::path(),
+                endpoint: route_macros::endpoint!($handler),
                 handler: $crate::http::route_table::ErasedHandler(|request, app| {
                     axum::handler::Handler::call($handler, request, app)
                 }),
                 need: $need,
+                #[cfg(test)]
                 describe: |$handler| utoipa_axum::routes!($handler),
             }
-        }),*]
+        ),*]
     };
 }
 pub(super) use declare_routes;
@@ -62,6 +60,7 @@ pub(super) struct RouteTable {
     pub(super) router: Router<App>,
     /// Method, path template and required permission, in declaration order.
     pub(super) permits: Vec<(&'static str, String, Need)>,
+    #[cfg(test)]
     routes: Vec<Route>,
 }
 
@@ -70,15 +69,21 @@ impl RouteTable {
         let routes: Vec<Route> = modules.into_iter().flatten().collect();
         let (mut router, mut permits) = (Router::new(), Vec::new());
         for route in &routes {
-            for method in &route.methods {
-                router = router.route(&route.path, on(method.to_method_filter(), route.handler));
-                permits.push((method_name(method), route.path.clone(), route.need));
-            }
+            let (method, path) = route.endpoint;
+            let filter = method.parse::<Method>().ok().and_then(|it| it.try_into().ok());
+            router = router.route(path, on(filter.expect("routes use standard methods"), route.handler));
+            permits.push((method, path.to_owned(), route.need));
         }
-        Self { router, permits, routes }
+        Self {
+            router,
+            permits,
+            #[cfg(test)]
+            routes,
+        }
     }
 
     /// Adds the routes and their schemas to `document`, then applies the modifiers.
+    #[cfg(test)]
     pub(super) fn describe(&self, mut document: OpenApi, modifiers: &[&dyn Modify]) -> OpenApi {
         let entries = self.routes.iter().map(|route| (route.describe)(route.handler));
         document.merge(entries.fold(OpenApiRouter::<App>::new(), OpenApiRouter::routes).into_openapi());
@@ -87,23 +92,4 @@ impl RouteTable {
         }
         document
     }
-}
-
-fn method_name(method: &HttpMethod) -> &'static str {
-    match method {
-        HttpMethod::Get => "GET",
-        HttpMethod::Post => "POST",
-        HttpMethod::Put => "PUT",
-        HttpMethod::Delete => "DELETE",
-        HttpMethod::Options => "OPTIONS",
-        HttpMethod::Head => "HEAD",
-        HttpMethod::Patch => "PATCH",
-        HttpMethod::Trace => "TRACE",
-    }
-}
-
-/// The operations at a path, with their methods.
-pub(super) fn operations(item: &PathItem) -> impl Iterator<Item = (&'static str, &Operation)> {
-    let all = [("GET", &item.get), ("POST", &item.post), ("PUT", &item.put), ("DELETE", &item.delete)];
-    all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_ref()?)))
 }

@@ -17,7 +17,7 @@ use super::App;
 use super::extract::{Json, Params, path_values};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -66,7 +66,7 @@ pub(super) async fn plan_specification(app: &App, wanted: &Specification) -> Res
 /// Lists hosted services, including deleted ones.
 ///
 /// Without a catalog quorum, the node lists the services that it last read.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/services",
     tag = "services", operation_id = "listServices",
     responses((status = 200, body = ServiceList))
@@ -79,7 +79,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ServiceList>, Problem> 
 /// Creates a service.
 ///
 /// Its instances start in the background.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services",
     tag = "services", operation_id = "createService",
     request_body = NewService,
@@ -96,7 +96,7 @@ async fn create(
 }
 
 /// Returns a service and its instances.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/services/{service}",
     tag = "services", operation_id = "showService",
     params(("service" = String, Path)),
@@ -112,7 +112,7 @@ async fn show(State(app): State<App>, ServicePath(name): ServicePath) -> Result<
 /// Stops and deletes a service.
 ///
 /// It can be undeleted unless `purge` is set.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/services/{service}",
     tag = "services", operation_id = "deleteService",
     params(("service" = String, Path), DeleteServiceQuery),
@@ -130,7 +130,7 @@ async fn delete(
 }
 
 /// Starts a deleted service again.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services/{service}/undelete",
     tag = "services", operation_id = "undeleteService",
     params(("service" = String, Path)),
@@ -147,7 +147,7 @@ async fn undelete(
 }
 
 /// Changes the instance count or the eligible nodes.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services/{service}/scale",
     tag = "services", operation_id = "scaleService",
     params(("service" = String, Path)),
@@ -168,7 +168,7 @@ async fn scale(
 /// Restarts the instance on one node.
 ///
 /// It needs no catalog quorum.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services/{service}/restart",
     tag = "services", operation_id = "restartService",
     params(("service" = String, Path), RestartServiceQuery),
@@ -200,7 +200,7 @@ async fn restart(
 }
 
 /// Returns the recent output of a service's instances.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/services/{service}/logs",
     tag = "services", operation_id = "serviceLogs",
     params(("service" = String, Path), ServiceLogQuery),
@@ -220,7 +220,7 @@ async fn logs(
 /// Returns the ready instances and their addresses.
 ///
 /// A credential for the service's task hub is enough, so services of one hub can find each other.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/services/{service}/endpoints",
     tag = "services", operation_id = "resolveService",
     params(("service" = String, Path)),

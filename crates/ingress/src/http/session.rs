@@ -9,7 +9,7 @@ use server::auth::{Action, Principal, Resource};
 
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 use super::status::soon;
 use super::{App, access};
 
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Returns the caller's credential and task hubs.
 ///
 /// Any node responds, even without quorum.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/session",
     tag = "access", operation_id = "showSession",
     responses((status = 200, body = Session))

@@ -14,7 +14,8 @@ use super::App;
 use super::extract::{IdempotencyKey, InstancePath, Json, Params, parse_root_id};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
+#[cfg(test)]
 use super::routes::actions::Idempotency;
 
 /// Longest hold without a renewal.
@@ -44,7 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Returns the holder of a singleton.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/singletons/{id}",
     tag = "singletons", operation_id = "showSingleton",
     params(("hub" = String, Path), ("id" = String, Path)),
@@ -62,7 +63,7 @@ async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Sin
 /// Acquires or renews a singleton.
 ///
 /// Renew it well before it expires.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/singletons/{id}",
     tag = "singletons", operation_id = "holdSingleton",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency),
@@ -99,7 +100,7 @@ async fn hold(
 }
 
 /// Releases a singleton before it expires.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/singletons/{id}",
     tag = "singletons", operation_id = "releaseSingleton",
     params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery),

@@ -17,7 +17,7 @@ use server::observe::codes;
 use super::extract::Json;
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 use super::{App, backup};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Plans the changes needed to reach a specification.
 ///
 /// Given a plan ID, applies exactly that plan or nothing.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/cluster/apply",
     tag = "cluster", operation_id = "applySpecification",
     request_body = ApplyRequest,
@@ -81,7 +81,7 @@ fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
 /// Breaks the change lock in an emergency.
 ///
 /// Status shows a warning until a plan locks or unlocks the cluster.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/cluster/break-lock",
     tag = "cluster", operation_id = "breakLock",
     request_body = BreakLockRequest,

@@ -10,7 +10,6 @@ use http::request::Parts;
 use server::admin::convert::{parse_span, time};
 use server::observe::codes;
 use server::partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
-use utoipa::IntoParams;
 
 use super::backend::{Answer, Backend};
 use super::problem::Problem;
@@ -31,7 +30,8 @@ fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
 }
 
 /// Describes the header in OpenAPI.
-#[derive(Debug, IntoParams)]
+#[cfg(test)]
+#[derive(Debug, utoipa::IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(super) struct AgeMax {
     /// Read from the node's local replica without contacting the leader. The value is the maximum staleness,

@@ -13,7 +13,7 @@ use super::App;
 use super::extract::{Json, NumberPath, Params};
 use super::permits::Need;
 use super::problem::Problem;
-use super::route_table::{Route, declare_routes};
+use super::route_table::{Route, declare_routes, route};
 use super::services::ServicePath;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -40,7 +40,7 @@ impl From<UpgradeError> for Problem {
 }
 
 /// Returns the cluster version, whatever keeps it from rising, and recent rolling upgrades.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/upgrade",
     tag = "cluster", operation_id = "showUpgrade",
     responses((status = 200, body = UpgradeStatus))
@@ -51,7 +51,7 @@ async fn show(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Problem
 }
 
 /// Keeps the cluster version from rising, so that nodes can still be rolled back.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/upgrade/hold",
     tag = "cluster", operation_id = "holdUpgrade",
     responses((status = 200, body = UpgradeStatus))
@@ -63,7 +63,7 @@ async fn hold(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Problem
 }
 
 /// Lets the cluster version rise once every node supports it, which ends rollback.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/upgrade/finalize",
     tag = "cluster", operation_id = "finalizeUpgrade",
     responses((status = 200, body = UpgradeStatus))
@@ -74,7 +74,7 @@ async fn finalize(State(app): State<App>) -> Result<JsonBody<UpgradeStatus>, Pro
 }
 
 /// Starts a rolling upgrade of Outlast, one upgrade domain at a time.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/cluster/upgrade",
     tag = "cluster", operation_id = "upgradeCluster",
     request_body = ClusterUpgradeRequest,
@@ -89,7 +89,7 @@ async fn upgrade_cluster(
 }
 
 /// Starts a rolling upgrade of a hosted service, one upgrade domain at a time.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services/{service}/upgrade",
     tag = "cluster", operation_id = "upgradeService",
     params(("service" = String, Path)),
@@ -108,7 +108,7 @@ async fn upgrade_service(
 }
 
 /// Returns one rolling upgrade.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/upgrades/{number}",
     tag = "cluster", operation_id = "showRollingUpgrade",
     params(("number" = u32, Path)),
@@ -125,7 +125,7 @@ async fn show_rolling(
 /// Pauses, resumes, rolls back or aborts the current upgrade.
 ///
 /// That is the one in progress, else the one that awaits finalization, else the last.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/upgrade/actions",
     tag = "cluster", operation_id = "controlUpgrade",
     request_body = UpgradeActionRequest,
@@ -140,7 +140,7 @@ async fn intervene(
 }
 
 /// Pauses, resumes, rolls back or aborts the last upgrade of a service.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/services/{service}/upgrade/actions",
     tag = "cluster", operation_id = "controlServiceUpgrade",
     params(("service" = String, Path)),
@@ -160,7 +160,7 @@ async fn intervene_in_service(
 }
 
 /// Returns the nodes that an external manager may restart now.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/upgrade/next",
     tag = "cluster", operation_id = "nextUpgradeStep",
     params(UpgradeStepQuery),

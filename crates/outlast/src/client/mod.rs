@@ -13,7 +13,6 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use rustls::RootCertStore;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::observe::codes;
 
@@ -110,10 +109,14 @@ impl Client {
         Self { timeout: TIMEOUT.saturating_add(wait), ..self.clone() }
     }
 
-    pub(crate) async fn send<T: DeserializeOwned>(
-        &self,
-        request: api::Request<T>,
-    ) -> Result<Document<T>, Failed> {
+    pub(crate) async fn send<T>(&self, request: api::Request<T>) -> Result<Document<T>, Failed> {
+        let (request, decoder) = request.split();
+        let body = Box::pin(self.send_untyped(request)).await?;
+        decode(decoder, &body).map_err(|error| after_changes(self.not_the_api(&error.to_string())))
+    }
+
+    /// Everything that does not depend on the response type, so that it is compiled once.
+    async fn send_untyped(&self, request: api::Request<()>) -> Result<Bytes, Failed> {
         if let Some(failed) = &self.setup_error {
             return Err(failed.clone());
         }
@@ -126,24 +129,17 @@ impl Client {
             return Err(Failed::explained());
         }
         let request = if is_write { request.idempotency_key(idempotency_key()) } else { request };
-        let body = self.exchange(self.encode(&request)?, is_write && !self.is_dry_run).await?;
-        decode(&request, &body).map_err(|error| after_changes(self.not_the_api(&error.to_string())))
+        self.exchange(self.encode(&request)?, is_write && !self.is_dry_run).await
     }
 
     /// The body at `path`, whatever its format.
     pub(crate) async fn get(&self, path: &str) -> Result<Bytes, Failed> {
-        if let Some(failed) = &self.setup_error {
-            return Err(failed.clone());
-        }
-        if self.trace != Trace::Off {
-            note(&format!("GET {}{path}", self.server));
-        }
-        let mut request = api::status();
+        let (mut request, _) = api::status().split();
         request.path = path.to_owned();
-        self.exchange(self.encode(&request)?, false).await
+        self.send_untyped(request).await
     }
 
-    fn encode<T>(&self, request: &api::Request<T>) -> Result<Request<Full<Bytes>>, Failed> {
+    fn encode(&self, request: &api::Request<()>) -> Result<Request<Full<Bytes>>, Failed> {
         let mut builder =
             Request::builder().method(&request.method).uri(self.server.clone() + &request.target());
         for (name, value) in &request.headers {
@@ -232,9 +228,9 @@ impl Client {
     }
 }
 
-fn decode<T: DeserializeOwned>(request: &api::Request<T>, body: &[u8]) -> serde_json::Result<Document<T>> {
+fn decode<T>(decoder: api::Decoder<T>, body: &[u8]) -> serde_json::Result<Document<T>> {
     let json = if body.is_empty() { Value::Null } else { tolerant::parse(body)? };
-    Ok(Document { value: request.decode(body)?, json })
+    Ok(Document { value: decoder(body)?, json })
 }
 
 /// 128 random bits, taken from the standard library's hash seeds.
@@ -275,7 +271,8 @@ mod tests {
     #[test]
     fn json_output_keeps_unknown_fields_and_the_digits_of_numbers() {
         let body = r#"{"added":[10.10,12345678901234567890123],"id":"i","queued":7,"schema":1}"#;
-        let response = decode(&api::restart_instance("h", "i").or_queue(true), body.as_bytes()).unwrap();
+        let response =
+            decode(api::restart_instance("h", "i").or_queue(true).split().1, body.as_bytes()).unwrap();
         assert_eq!(response.json.to_string(), body);
         assert!(matches!(response.value, api::MaybeQueued::Queued(write) if write.queued == 7));
     }
@@ -283,7 +280,7 @@ mod tests {
     #[test]
     fn any_id_fits_into_a_url() {
         let client = Client::at("http://h".to_owned());
-        let url = |id| client.encode(&api::show_instance("h", id)).unwrap().uri().to_string();
+        let url = |id| client.encode(&api::show_instance("h", id).split().0).unwrap().uri().to_string();
         assert_eq!(url("a/b ü?"), "http://h/api/v1/hubs/h/instances/a%2Fb%20%C3%BC%3F");
         assert_eq!(url(".."), "http://h/api/v1/hubs/h/instances/..");
     }

@@ -2,8 +2,6 @@
 //!
 //! A batch stops at its first failure, and still prints the writes that succeeded.
 
-use serde::de::DeserializeOwned;
-
 use crate::cli::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
@@ -23,7 +21,7 @@ pub(super) const CHANGED: &[Column<Outcome<api::Done>>] = &[
 ];
 
 /// Sends a write, with a hint if it was only queued. `id` names the target of an applied write.
-pub(super) async fn write<T: DeserializeOwned>(
+pub(super) async fn write<T>(
     client: &Client,
     request: api::Request<api::MaybeQueued<T>>,
     id: impl Fn(&T) -> String,
@@ -40,7 +38,7 @@ pub(super) async fn write<T: DeserializeOwned>(
 }
 
 /// Sends a write for each id in turn, and prints the outcomes as the JSON field `name`.
-pub(super) async fn each<T: DeserializeOwned>(
+pub(super) async fn each<T>(
     ids: &[String],
     request: impl AsyncFn(&str) -> api::Request<api::MaybeQueued<T>>,
     name: &str,

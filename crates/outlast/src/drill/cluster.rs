@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use api::{ClusterHealth, ClusterNode, FaultNode, HealthQuery, HealthState};
 use outlast_sdk::Access;
-use serde::de::DeserializeOwned;
 use server::observe::codes::Code;
 use tokio::time::sleep;
 
@@ -67,15 +66,12 @@ impl Cluster {
     }
 
     /// Sends a request that is safe to repeat, again while the cluster is unavailable.
-    pub(crate) async fn send<T: DeserializeOwned + Clone>(
-        &self,
-        request: api::Request<T>,
-    ) -> Result<T, Failed> {
+    pub(crate) async fn send<T: Clone>(&self, request: api::Request<T>) -> Result<T, Failed> {
         self.send_despite(&[], request).await
     }
 
     /// Like [`Self::send`], and also retries errors with these codes.
-    pub(super) async fn send_despite<T: DeserializeOwned + Clone>(
+    pub(super) async fn send_despite<T: Clone>(
         &self,
         codes: &[&Code],
         request: api::Request<T>,
@@ -95,7 +91,7 @@ impl Cluster {
     }
 
     /// Polls until the response satisfies `is_done`. The caller sets the deadline.
-    pub(super) async fn until<T: DeserializeOwned + Clone>(
+    pub(super) async fn until<T: Clone>(
         &self,
         request: api::Request<T>,
         is_done: impl Fn(&T) -> bool,

@@ -17,7 +17,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Sets or clears the default backup location.
 ///
 /// New task hubs receive it, and so do existing ones that were never configured. Other hubs keep their location.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/backup",
     tag = "backup", operation_id = "setDefaultBackup",
     params(BackupDryRun),
@@ -47,7 +47,7 @@ async fn set_default(
 /// Enables, changes or disables the backup of a task hub.
 ///
 /// The store is probed first. A new location starts a new archive.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/backup",
     tag = "backup", operation_id = "setBackup",
     params(("hub" = String, Path), BackupDryRun),

@@ -12,7 +12,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Stops all writes and work of a task hub.
 ///
 /// Reads, replication and backup continue.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/freeze",
     tag = "backup", operation_id = "freezeHub",
     params(("hub" = String, Path), BackupDryRun),
@@ -49,7 +49,7 @@ async fn freeze(
 /// Resumes a frozen task hub.
 ///
 /// The first thaw after a cluster restore needs attestation by a recovery admin. Any other thaw needs an operator.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/thaw",
     tag = "backup", operation_id = "thawHub",
     params(("hub" = String, Path), ThawQuery),

@@ -1,8 +1,8 @@
 //! Handlers that report, complete, verify and compare backups.
 
 use api::{
-    ArchiveList, ArchiveQuery, BackupSource, BackupStatus, BackupTask, BackupTaskResult, CreateBackupQuery,
-    DiffRequest, RestorePoint, SCHEMA,
+    ArchiveList, ArchiveQuery, BackupSource, BackupStatus, BackupTaskResult, CreateBackupQuery, DiffRequest,
+    RestorePoint, SCHEMA,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -18,7 +18,9 @@ use crate::http::App;
 use crate::http::extract::{HubPath, OptionalJson, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use api::BackupTask;
 
 const SAMPLES_MAX: usize = 1_000;
 
@@ -34,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Returns the backup status of every task hub.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/backup",
     tag = "backup", operation_id = "backupStatus",
     responses((status = 200, body = BackupStatus))
@@ -49,7 +51,7 @@ async fn status(State(app): State<App>) -> Result<JsonBody<BackupStatus>, Proble
 }
 
 /// Returns the backup status of a task hub.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/backup",
     tag = "backup", operation_id = "hubBackupStatus",
     params(("hub" = String, Path)),
@@ -66,7 +68,7 @@ async fn hub_status(
 }
 
 /// Lists the restorable ranges and gaps of a task hub.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/backup/archives",
     tag = "backup", operation_id = "listArchives",
     params(("hub" = String, Path), ArchiveQuery),
@@ -84,7 +86,7 @@ async fn archives(
 }
 
 /// Starts a task that ends once everything acknowledged so far is restorable.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/backup/create",
     tag = "backup", operation_id = "createBackup",
     params(("hub" = String, Path), CreateBackupQuery),
@@ -115,7 +117,7 @@ fn staged_selector(app: &App, hub: &str, source: &BackupSource) -> Result<Select
 /// Starts a task that verifies a restore point.
 ///
 /// It restores the point into scratch files and checks checksums, state digests and message cursors.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/backup/verify",
     tag = "backup", operation_id = "verifyBackup",
     params(("hub" = String, Path)),
@@ -136,7 +138,7 @@ async fn verify(
 }
 
 /// Starts a task that compares a restore point with a live hub or another restore point.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/backup/diff",
     tag = "backup", operation_id = "diffBackup",
     params(("hub" = String, Path)),

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{
-    BackupTask, ClusterRestoreRequest, Restore, RestoreList, RestoreRequest, RestoreTarget, SCHEMA,
-    StartRestores,
+    ClusterRestoreRequest, Restore, RestoreList, RestoreRequest, RestoreTarget, SCHEMA, StartRestores,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -20,7 +19,9 @@ use crate::http::App;
 use crate::http::extract::{Json, NumberPath};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use api::BackupTask;
 
 /// One caller can have this many requests for approval open, and each replaced hub needs one.
 const HUBS_MAX: usize = 10;
@@ -37,7 +38,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Starts a task that plans and previews the restore of task hubs.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/restore-plans/hubs",
     tag = "backup", operation_id = "planRestore",
     request_body = RestoreRequest,
@@ -92,7 +93,7 @@ fn targets(hubs: Vec<RestoreTarget>, source: &Selector) -> Result<Vec<(Selector,
 }
 
 /// Starts a task that plans the restore of a cluster.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/restore-plans/cluster",
     tag = "backup", operation_id = "planClusterRestore",
     request_body = ClusterRestoreRequest,
@@ -117,7 +118,7 @@ async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestore
 /// Starts exactly the restores of a plan.
 ///
 /// They are stored in the catalog, and continue without the caller and across node restarts.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/restores",
     tag = "backup", operation_id = "startRestores",
     request_body = StartRestores,
@@ -150,7 +151,7 @@ async fn start(
 }
 
 /// Lists running restores and the receipts of recent ones.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/restores",
     tag = "backup", operation_id = "listRestores",
     responses((status = 200, body = RestoreList))
@@ -162,7 +163,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<RestoreList>, Problem> 
 }
 
 /// Returns a running restore or its receipt.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/restores/{number}",
     tag = "backup", operation_id = "showRestore",
     params(("number" = u32, Path)),
@@ -174,7 +175,7 @@ async fn show(State(app): State<App>, NumberPath(id): NumberPath) -> Result<Json
 }
 
 /// Cancels a restore that has not created its hub yet.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/restores/{number}/cancel",
     tag = "backup", operation_id = "cancelRestore",
     params(("number" = u32, Path)),

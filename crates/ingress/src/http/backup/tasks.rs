@@ -14,7 +14,7 @@ use crate::http::App;
 use crate::http::extract::path_values;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 /// The response of a handler that starts a task.
 pub(super) type Started = Result<(StatusCode, JsonBody<BackupTask>), Problem>;
@@ -44,7 +44,7 @@ pub(super) fn start<T: Into<TaskOutput>, F: Future<Output = Result<T, Problem>> 
 ///
 /// Waits up to a second for the task to end. A task exists only on the node that started it, and only for the caller
 /// who started it. It is cancelled after a minute without a poll, and its result is kept for up to 15 minutes.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/backup/tasks/{task}",
     tag = "backup", operation_id = "showBackupTask",
     params(("task" = String, Path)),

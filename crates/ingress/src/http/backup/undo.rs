@@ -1,8 +1,8 @@
 //! Handlers that list purges, restore single instances and replay archived commands.
 
 use api::{
-    BackupSource, BackupTask, BackupTaskResult, InstanceRestoreRequest, PurgeList, PurgeListQuery,
-    PurgeRecord, ReplayRequest, SCHEMA,
+    BackupSource, BackupTaskResult, InstanceRestoreRequest, PurgeList, PurgeListQuery, PurgeRecord,
+    ReplayRequest, SCHEMA,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -18,7 +18,9 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, Params, parse_id};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use api::BackupTask;
 
 const PURGES_DEFAULT: u16 = 100;
 
@@ -37,7 +39,7 @@ fn instance_or_entity(text: &str) -> Result<InstanceId, Problem> {
 /// Lists recent purges by ID and entity deletions.
 ///
 /// Purges by filter are in the audit log instead.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/purges",
     tag = "instances", operation_id = "listPurges",
     params(("hub" = String, Path), PurgeListQuery),
@@ -62,7 +64,7 @@ async fn purges(
 }
 
 /// Starts a task that restores one instance or entity from the backup.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/backup/restore-instance",
     tag = "backup", operation_id = "restoreInstance",
     params(("hub" = String, Path)),
@@ -86,7 +88,7 @@ async fn restore_instance(
 /// Starts a task that lists archived client commands and resubmits them.
 ///
 /// Requires the role for all hubs, because the archive can belong to another hub.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/backup/replay",
     tag = "backup", operation_id = "replayBackup",
     params(("hub" = String, Path)),

@@ -23,7 +23,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -36,7 +36,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 /// Sets a task hub's placement constraints.
 ///
 /// Replicas that violate them move.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/placement",
     tag = "cluster", operation_id = "placeHub",
     params(("hub" = String, Path), PlacementQuery),
@@ -77,7 +77,7 @@ fn not_changed(refusal: Refusal) -> Problem {
 /// Sets a task hub's replica count and failure level.
 ///
 /// The hub stays online.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/replication",
     tag = "cluster", operation_id = "replicateHub",
     params(("hub" = String, Path), PlacementQuery),
@@ -112,7 +112,7 @@ async fn replicate(
 /// Sets a node's replica limit.
 ///
 /// Excess replicas move away unless that reduces fault tolerance.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/nodes/{node}/capacity",
     tag = "cluster", operation_id = "limitNode",
     params(("node" = String, Path)),

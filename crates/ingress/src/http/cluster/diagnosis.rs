@@ -15,7 +15,7 @@ use crate::http::App;
 use crate::http::extract::Params;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -28,7 +28,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 /// Lists the partitions without a quorum, running recoveries and pending data-loss decisions.
 ///
 /// Any node responds within two seconds, even without quorum.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/recovery",
     tag = "cluster", operation_id = "showRecoveryStatus",
     responses((status = 200, body = RecoveryStatus))
@@ -39,7 +39,7 @@ async fn status(State(app): State<App>) -> Result<JsonBody<RecoveryStatus>, Prob
 }
 
 /// Returns the Raft state of every replica of a partition.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/partitions/{partition}/dump",
     tag = "cluster", operation_id = "dumpPartition",
     params(("hub" = String, Path), ("partition" = u32, Path)),
@@ -58,7 +58,7 @@ async fn dump(
 /// Closes a replica and opens it again from its disk.
 ///
 /// No acknowledged write is lost. If it leads, an election follows and work in flight is redelivered.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/partitions/{partition}/restart",
     tag = "cluster", operation_id = "restartReplica",
     params(("hub" = String, Path), ("partition" = u32, Path), RestartReplicaQuery),

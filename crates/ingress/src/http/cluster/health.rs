@@ -20,7 +20,7 @@ use crate::http::App;
 use crate::http::extract::{Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 fn parse_tolerances(query: &HealthQuery) -> Result<Policy, Problem> {
     if query.unhealthy_nodes.max(query.unhealthy_hubs).max(query.unhealthy_partitions) > 100 {
@@ -45,7 +45,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 /// Returns the health of the cluster and its components.
 ///
 /// Any node responds, even without quorum.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/health",
     tag = "cluster", operation_id = "showHealth",
     params(HealthQuery),
@@ -115,7 +115,7 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
 /// Stores a health report.
 ///
 /// It replaces the report with the same subject, source and property.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/health/report",
     tag = "cluster", operation_id = "reportHealth",
     params(HealthReportQuery),
@@ -146,7 +146,7 @@ async fn report(
 }
 
 /// Withdraws a health report.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/health/report",
     tag = "cluster", operation_id = "withdrawReport",
     params(HealthReportQuery),

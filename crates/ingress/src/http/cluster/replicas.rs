@@ -19,7 +19,7 @@ use crate::http::App;
 use crate::http::extract::Params;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -31,7 +31,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 /// Adds a replica to a partition.
 ///
 /// At the target count, it must replace another.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/partitions/{partition}/add-replica",
     tag = "cluster", operation_id = "addReplica",
     params(("hub" = String, Path), ("partition" = u32, Path), AddReplicaQuery),
@@ -53,7 +53,7 @@ async fn add(
 /// Rebuilds a replica from the others.
 ///
 /// The new replica may be placed on a different node.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/partitions/{partition}/rebuild",
     tag = "cluster", operation_id = "rebuildReplica",
     params(("hub" = String, Path), ("partition" = u32, Path), RebuildReplicaQuery),

@@ -18,7 +18,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Params, parse_id};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<PartitionId>, Problem> {
     let mut meant: Vec<PartitionId> = match query.name.as_deref() {
@@ -44,7 +44,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 }
 
 /// Locates the replicas and leader of a partition or name.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/resolve",
     tag = "cluster", operation_id = "resolve",
     params(("hub" = String, Path), ResolveQuery),

@@ -24,7 +24,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Params, path_values};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 /// First cluster version in which a drain is conditional on the catalog version it was checked at.
 const DRAIN_VERSION_SINCE: u32 = 3;
@@ -74,7 +74,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 }
 
 /// Lists the nodes of the cluster.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/nodes",
     tag = "cluster", operation_id = "listNodes",
     responses((status = 200, body = ClusterNodeList))
@@ -89,7 +89,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Probl
 }
 
 /// Returns a node by ID or name.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/nodes/{node}",
     tag = "cluster", operation_id = "showNode",
     params(("node" = String, Path)),
@@ -105,7 +105,7 @@ async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBo
 /// Drains a node.
 ///
 /// It receives no new replicas and its existing ones move away.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/nodes/{node}/drain",
     tag = "cluster", operation_id = "drainNode",
     params(("node" = String, Path), DrainQuery),
@@ -150,7 +150,7 @@ async fn drain(
 }
 
 /// Lets a drained node accept replicas again.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/nodes/{node}/resume",
     tag = "cluster", operation_id = "resumeNode",
     params(("node" = String, Path)),
@@ -171,7 +171,7 @@ async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) ->
 /// Permanently removes a node.
 ///
 /// It must host no replica and be no partition's voter.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/nodes/{node}",
     tag = "cluster", operation_id = "removeNode",
     params(("node" = String, Path), RemoveNodeQuery),
@@ -192,7 +192,7 @@ async fn remove(
 }
 
 /// Lists a task hub's partitions and their replicas.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/partitions",
     tag = "cluster", operation_id = "listPartitions",
     params(("hub" = String, Path)),
@@ -209,7 +209,7 @@ async fn partitions(
 }
 
 /// Returns a partition and its replicas.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/partitions/{partition}",
     tag = "cluster", operation_id = "showPartition",
     params(("hub" = String, Path), ("partition" = u32, Path)),
@@ -231,7 +231,7 @@ pub(super) async fn partition(
 /// Transfers leadership of a partition.
 ///
 /// Leader balancing resumes after ten minutes.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/partitions/{partition}/move-leader",
     tag = "cluster", operation_id = "moveLeader",
     params(("hub" = String, Path), ("partition" = u32, Path), MoveLeaderQuery),
@@ -270,7 +270,7 @@ fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
 }
 
 /// Returns the cluster's fault tolerance and next replica moves.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/cluster/plan",
     tag = "cluster", operation_id = "showClusterPlan",
     responses((status = 200, body = ClusterPlan))

@@ -20,7 +20,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, NumberPath, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::singletons::{check_seconds, checked};
 
 /// How long the list waits for a partition. Longer than an election.
@@ -35,7 +35,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the active process of each partition.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/active-processes",
     tag = "collections", operation_id = "listActiveProcesses",
     params(("hub" = String, Path)),
@@ -59,7 +59,7 @@ async fn list(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<
 /// Makes the caller a partition's active process, or renews its lease.
 ///
 /// Returns 409 while another process is active.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/active-processes/{number}",
     tag = "collections", operation_id = "holdActiveProcess",
     params(("hub" = String, Path), ("number" = u32, Path, description = "Partition number")),
@@ -93,7 +93,7 @@ async fn hold(
 }
 
 /// Gives up a partition's active role before its lease expires.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/active-processes/{number}",
     tag = "collections", operation_id = "releaseActiveProcess",
     params(("hub" = String, Path), ("number" = u32, Path, description = "Partition number"), ReleaseSingletonQuery),

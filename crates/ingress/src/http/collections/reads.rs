@@ -20,8 +20,10 @@ use super::parse::{self, CollectionPath};
 use crate::http::extract::{HubPath, Params, page_size};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use crate::http::stale_reads::AgeMax;
+use crate::http::stale_reads::ReadMode;
 use crate::http::{App, cursor};
 
 /// A page takes no further partition once its values have this size.
@@ -38,7 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists the dictionaries of all partitions.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/dictionaries",
     tag = "collections", operation_id = "listDictionaries",
     params(("hub" = String, Path), PageQuery, AgeMax),
@@ -54,7 +56,7 @@ async fn dictionaries(
 }
 
 /// Lists the queues of all partitions.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/queues",
     tag = "collections", operation_id = "listQueues",
     params(("hub" = String, Path), PageQuery, AgeMax),
@@ -70,7 +72,7 @@ async fn queues(
 }
 
 /// Lists the entries of a dictionary.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/dictionaries/{name}",
     tag = "collections", operation_id = "listDictionaryEntries",
     params(("hub" = String, Path), ("name" = String, Path), CollectionItemQuery, AgeMax),
@@ -91,7 +93,7 @@ async fn entries(
 /// Lists the items of a queue without removing them.
 ///
 /// To consume the first one, pass its version to a `dequeue` operation in a transaction.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/queues/{name}",
     tag = "collections", operation_id = "listQueueItems",
     params(("hub" = String, Path), ("name" = String, Path), CollectionItemQuery, AgeMax),
@@ -110,7 +112,7 @@ async fn queue_items(
 }
 
 /// Returns a dictionary entry with its version.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
     tag = "collections", operation_id = "showDictionaryEntry",
     params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, AgeMax),

@@ -17,7 +17,8 @@ use crate::http::App;
 use crate::http::extract::{AnyJson, HubPath, IdempotencyKey, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
 use crate::http::routes::actions::Idempotency;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -32,7 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Commits a transaction on one partition's dictionaries and queues.
 ///
 /// Returns 409 if a version has changed or the fence is stale. A dry run needs only read permission.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/transactions",
     tag = "collections", operation_id = "transact",
     params(("hub" = String, Path), PartitionChoice, Idempotency),
@@ -50,7 +51,7 @@ async fn transact(
 }
 
 /// Sets a dictionary entry.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
     tag = "collections", operation_id = "putDictionaryEntry",
     params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, Idempotency),
@@ -68,7 +69,7 @@ async fn put_entry(
 }
 
 /// Deletes a dictionary entry if it exists.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/dictionaries/{name}/{key}",
     tag = "collections", operation_id = "deleteDictionaryEntry",
     params(("hub" = String, Path), ("name" = String, Path), ("key" = String, Path), PartitionChoice, Idempotency),
@@ -84,7 +85,7 @@ async fn delete_entry(
 }
 
 /// Appends an item to a queue.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/queues/{name}",
     tag = "collections", operation_id = "enqueue",
     params(("hub" = String, Path), ("name" = String, Path), PartitionChoice, Idempotency),

@@ -2,7 +2,7 @@
 //!
 //! A signal is acknowledged once it is durable in the mailbox. Its result is not returned.
 
-use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, UnlockQuery, WriteQueued};
+use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, UnlockQuery};
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
@@ -24,11 +24,15 @@ use crate::http::extract::{
 };
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::queued::WhenUnreachable;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::routes::actions::{Idempotency, refused};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+use crate::http::routes::actions::refused;
+use crate::http::stale_reads::ReadMode;
 use crate::http::{App, cursor};
+#[cfg(test)]
+use {
+    crate::http::queued::WhenUnreachable, crate::http::routes::actions::Idempotency,
+    crate::http::stale_reads::AgeMax, api::WriteQueued,
+};
 
 /// `{hub}` and `{id}` of a path, the id an entity's.
 #[derive(Debug)]
@@ -79,7 +83,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 }
 
 /// Lists entities.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/entities",
     tag = "entities", operation_id = "listEntities",
     params(("hub" = String, Path), EntityQuery, AgeMax),
@@ -105,7 +109,7 @@ async fn list(
 }
 
 /// Returns an entity with its state.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/entities/{id}",
     tag = "entities", operation_id = "showEntity",
     params(("hub" = String, Path), ("id" = String, Path), AgeMax),
@@ -122,7 +126,7 @@ async fn show(
 }
 
 /// Sends a one-way operation to an entity.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/entities/{id}/signals/{name}",
     tag = "entities", operation_id = "signalEntity",
     params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), SignalQuery, Idempotency, WhenUnreachable),
@@ -164,7 +168,7 @@ pub(in crate::http) fn signal_command(
 }
 
 /// Resumes a stuck entity.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/entities/{id}/resume",
     tag = "entities", operation_id = "resumeEntity",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency),
@@ -183,7 +187,7 @@ async fn resume(
 /// Releases the lock that an instance holds on an entity.
 ///
 /// This repairs a lock that data loss has orphaned. The holder is not notified.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/entities/{id}/unlock",
     tag = "entities", operation_id = "unlockEntity",
     params(("hub" = String, Path), ("id" = String, Path), UnlockQuery, Idempotency),
@@ -210,7 +214,7 @@ async fn unlock(
 /// Deletes an entity's state.
 ///
 /// Pending operations then run on an entity without state.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/entities/{id}",
     tag = "entities", operation_id = "deleteEntity",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency),

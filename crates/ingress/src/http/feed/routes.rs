@@ -9,7 +9,7 @@ use server::observe::codes;
 use crate::http::extract::{HubPath, Json, Params, page_size};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::{App, cursor};
 
 /// Maximum number of event IDs in a resend request.
@@ -27,7 +27,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 /// Lists retained lifecycle events.
 ///
 /// `next` is always present, so the feed can be polled.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/events",
     tag = "events", operation_id = "listEvents",
     params(("hub" = String, Path), EventQuery),
@@ -47,7 +47,7 @@ async fn list(
 }
 
 /// Lists webhook subscriptions and their progress.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/events/subscriptions",
     tag = "events", operation_id = "listSubscriptions",
     params(("hub" = String, Path)),
@@ -63,7 +63,7 @@ async fn subscriptions(
 }
 
 /// Lists a subscription's dead letters.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/events/dead",
     tag = "events", operation_id = "listDeadEvents",
     params(("hub" = String, Path), DeadLetterQuery),
@@ -84,7 +84,7 @@ async fn dead(
 }
 
 /// Resends dead letters.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/events/resend",
     tag = "events", operation_id = "resendEvents",
     params(("hub" = String, Path)),

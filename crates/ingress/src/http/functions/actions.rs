@@ -20,7 +20,7 @@ use super::{Refused, start};
 use crate::http::extract::{parse_id, parse_value};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::routes::actions::refused;
 use crate::http::routes::instances::not_found;
 use crate::http::{App, leases};
@@ -38,7 +38,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Raises an external event. The body is the event data.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}",
     tag = "instances", operation_id = "raiseEvent",
     params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing),
@@ -66,7 +66,7 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
 }
 
 /// Terminates an instance. Its sub-orchestrations keep running unless `recursive` is true.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate",
     tag = "instances", operation_id = "terminate",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why, super::openapi::Terminating),
@@ -82,7 +82,7 @@ async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Ref
 }
 
 /// Suspends an instance.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend",
     tag = "instances", operation_id = "suspend",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
@@ -96,7 +96,7 @@ async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refus
 }
 
 /// Resumes a suspended instance.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/resume",
     tag = "instances", operation_id = "resume",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
@@ -110,7 +110,7 @@ async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
 }
 
 /// Retries the failed steps of a failed instance.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind",
     tag = "instances", operation_id = "rewind",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
@@ -124,7 +124,7 @@ async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
 }
 
 /// Restarts an instance with its original input, by default under a new ID.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/instances/{id}/restart",
     tag = "instances", operation_id = "restart",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting),
@@ -155,7 +155,7 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
 }
 
 /// Moves the task hub to the responding node's site and waits for completion.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/makeprimary",
     tag = "site", operation_id = "makeprimary",
     params(super::openapi::Addressing),

@@ -14,7 +14,6 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use server::auth::{Action, Resource};
 use server::lists::States;
-use utoipa::ToSchema;
 
 use super::Refused;
 use super::call::{Call, Content};
@@ -23,26 +22,28 @@ use crate::http::entities::routes::{parse_entity, refused_of, signal_command};
 use crate::http::entities::{EntityFilter, not_found};
 use crate::http::extract::{parse_name, parse_value};
 use crate::http::permits::Need;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::{App, cursor};
 
 /// The operation of a `DELETE`.
 const DELETE: &str = "delete";
 
 /// An entry of an entity list.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct EntityStatus {
     entity_id: EntityName,
     last_operation_time: String,
     /// The state, if `fetchState` is true.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<serde_json::Value>)]
+    #[cfg_attr(test, schema(value_type = Option<serde_json::Value>))]
     state: Option<Box<RawValue>>,
 }
 
 /// The name and key of an entity.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EntityName {
     name: String,
     key: String,
@@ -69,7 +70,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists entities.
-#[utoipa::path(
+#[route(
     get, path = "/runtime/webhooks/durabletask/entities",
     tag = "entities", operation_id = "listEntities",
     params(super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
@@ -80,7 +81,7 @@ async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
 }
 
 /// Lists entities with the given name.
-#[utoipa::path(
+#[route(
     get, path = "/runtime/webhooks/durabletask/entities/{name}",
     tag = "entities", operation_id = "listEntitiesNamed",
     params(("name" = String, Path), super::openapi::Addressing, super::openapi::Entities, super::openapi::Continuation),
@@ -118,7 +119,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
 }
 
 /// Returns an entity's state.
-#[utoipa::path(
+#[route(
     get, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
     tag = "entities", operation_id = "showEntity",
     params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),
@@ -132,7 +133,7 @@ async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
 }
 
 /// Signals an entity. A body without a JSON content type is passed as a string.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
     tag = "entities", operation_id = "signalEntity",
     params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing, super::openapi::Operation),
@@ -147,7 +148,7 @@ async fn signal(State(app): State<App>, call: Call, content: Content) -> Result<
 }
 
 /// Signals an entity to delete itself.
-#[utoipa::path(
+#[route(
     delete, path = "/runtime/webhooks/durabletask/entities/{name}/{key}",
     tag = "entities", operation_id = "deleteEntity",
     params(("name" = String, Path), ("key" = String, Path), super::openapi::Addressing),

@@ -10,7 +10,6 @@ use engine::id::InstanceId;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use server::observe::codes;
-use utoipa::ToSchema;
 
 use super::Refused;
 use super::payload::{quoted, runtime_status};
@@ -26,7 +25,8 @@ pub(super) const BYTES_MAX: usize = 32 << 20;
 const PAGE: usize = 1_000;
 
 /// A history event.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct HistoryItem {
     event_type: String,
@@ -52,7 +52,7 @@ pub(crate) struct HistoryItem {
     orchestration_status: Option<&'static str>,
     /// The result, if `showHistoryOutput` is true.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<serde_json::Value>)]
+    #[cfg_attr(test, schema(value_type = Option<serde_json::Value>))]
     result: Option<Box<RawValue>>,
     /// The failure message, or the reason for suspending or resuming.
     #[serde(skip_serializing_if = "Option::is_none")]

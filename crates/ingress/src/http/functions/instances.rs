@@ -17,7 +17,7 @@ use super::{Refused, history};
 use crate::http::backend::{Filter, StatusFilter};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::routes::instances::not_found;
 use crate::http::server_errors::unavailable;
 use crate::http::{App, cursor};
@@ -40,7 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Returns an instance's status: 202 until it finishes, then 200.
-#[utoipa::path(
+#[route(
     get, path = "/runtime/webhooks/durabletask/instances/{id}",
     tag = "instances", operation_id = "status",
     params(("id" = String, Path), super::openapi::Addressing, super::openapi::Showing),
@@ -93,7 +93,7 @@ fn answered(call: &Call, status: StatusCode, body: InstanceStatus) -> Response {
 }
 
 /// Lists instances. Send `x-ms-continuation-token` back unchanged for the next page.
-#[utoipa::path(
+#[route(
     get, path = "/runtime/webhooks/durabletask/instances",
     tag = "instances", operation_id = "list",
     params(super::openapi::Addressing, super::openapi::Filtering, super::openapi::Paging, super::openapi::Continuation),

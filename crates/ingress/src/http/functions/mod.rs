@@ -6,10 +6,12 @@
 mod actions;
 mod call;
 mod charset;
+pub(super) mod description;
 mod entities;
 mod history;
 mod instances;
-pub(super) mod openapi;
+#[cfg(test)]
+mod openapi;
 mod payload;
 mod purge;
 pub(super) mod spelling;
@@ -36,7 +38,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         actions::routes(),
         entities::routes(),
         instances::routes(),
-        openapi::routes(),
+        description::routes(),
         purge::routes(),
         start::routes(),
     ])

@@ -1,17 +1,11 @@
-//! The OpenAPI 3.1 document of the Durable Functions API and its shared parameters.
-
-use std::sync::LazyLock;
+//! Derives the OpenAPI document of the Durable Functions API, and describes its shared parameters.
 
 use api::ProblemBody;
-use axum::response::{IntoResponse, Response};
-use http::header;
 use utoipa::openapi::schema::{AnyOfBuilder, ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, Modify, OpenApi};
 
-use crate::http::openapi::{Bounds, Errors, ForGenerators, parameters_of};
-use crate::http::permits::Need;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::openapi::derive::{Bounds, Errors, ForGenerators, assert_fresh, parameters_of};
 
 /// Parameters of every operation.
 #[derive(Debug, IntoParams)]
@@ -189,26 +183,7 @@ impl Modify for EmptyIsAbsent {
     }
 }
 
-static DOCUMENT: LazyLock<String> =
-    LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
-
-/// The OpenAPI document as JSON.
-pub(in crate::http) fn document() -> &'static str {
-    &DOCUMENT
-}
-
-pub(super) fn routes() -> Vec<Route> {
-    declare_routes! {
-        show => Need::Nothing,
-    }
-}
-
-/// Returns this OpenAPI document.
-#[utoipa::path(
-    get, path = "/runtime/webhooks/durabletask/openapi.json",
-    tag = "description", operation_id = "openapi",
-    responses((status = 200, body = serde_json::Value))
-)]
-async fn show() -> Response {
-    ([(header::CONTENT_TYPE, "application/json")], document()).into_response()
+#[test]
+fn the_embedded_document_is_fresh() {
+    assert_fresh("durable-functions", &build());
 }

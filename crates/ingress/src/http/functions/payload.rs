@@ -9,7 +9,6 @@ use engine::id::InstanceId;
 use http::{StatusCode, header};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
 
 use super::BASE;
 use super::call::Call;
@@ -22,7 +21,8 @@ const CONNECTION: &str = "Storage";
 const STARTED_RETRY: &str = "10";
 
 /// Management URLs of an instance. The caller replaces `{eventName}` and `{text}`.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct CheckStatus {
     id: String,
@@ -77,18 +77,19 @@ pub(super) fn started(call: &Call, id: &InstanceId) -> Response {
 }
 
 /// The status of an instance.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct InstanceStatus {
     name: String,
     instance_id: String,
     runtime_status: &'static str,
-    #[schema(value_type = Option<serde_json::Value>)]
+    #[cfg_attr(test, schema(value_type = Option<serde_json::Value>))]
     input: Option<Box<RawValue>>,
-    #[schema(value_type = Option<serde_json::Value>)]
+    #[cfg_attr(test, schema(value_type = Option<serde_json::Value>))]
     custom_status: Option<Box<RawValue>>,
     /// The output, or the failure message of a failed instance.
-    #[schema(value_type = Option<serde_json::Value>)]
+    #[cfg_attr(test, schema(value_type = Option<serde_json::Value>))]
     output: Option<Box<RawValue>>,
     created_time: String,
     last_updated_time: String,
@@ -138,7 +139,8 @@ fn to_the_second(time: &str) -> String {
 }
 
 /// The number of purged instances.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PurgeResult {
     pub(super) instances_deleted: u32,

@@ -24,7 +24,7 @@ use crate::http::backend::StatusFilter;
 use crate::http::extract::parse_id;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::routes::actions::refused;
 use crate::http::routes::instances::not_found;
 use crate::http::server_errors::unavailable;
@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Removes a finished instance and its history.
-#[utoipa::path(
+#[route(
     delete, path = "/runtime/webhooks/durabletask/instances/{id}",
     tag = "instances", operation_id = "purge",
     params(("id" = String, Path), super::openapi::Addressing),
@@ -80,7 +80,7 @@ const PARAMETERS: [&str; 7] = [
 ];
 
 /// Purges the finished instances that match a filter.
-#[utoipa::path(
+#[route(
     delete, path = "/runtime/webhooks/durabletask/instances",
     tag = "instances", operation_id = "purgeMany",
     params(super::openapi::Addressing, super::openapi::Purging),

@@ -18,12 +18,14 @@ use server::observe::codes;
 
 use super::Refused;
 use super::call::{Call, Content, unreadable};
-use super::payload::{CheckStatus, InstanceStatus, started};
+#[cfg(test)]
+use super::payload::CheckStatus;
+use super::payload::{InstanceStatus, started};
 use crate::http::App;
 use crate::http::extract::{parse_id, parse_name, parse_value};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::routes::actions::refused;
 use crate::http::routes::instances::wire_number;
 
@@ -38,7 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Starts an instance with a generated ID. The optional JSON body is its input.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/orchestrators/{name}",
     tag = "orchestrators", operation_id = "start",
     params(("name" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),
@@ -51,7 +53,7 @@ async fn start(State(app): State<App>, call: Call, content: Content) -> Result<R
 }
 
 /// Starts an instance with the given ID.
-#[utoipa::path(
+#[route(
     post, path = "/runtime/webhooks/durabletask/orchestrators/{name}/{id}",
     tag = "orchestrators", operation_id = "startAs",
     params(("name" = String, Path, min_length = 1, max_length = 1024), ("id" = String, Path), super::openapi::Addressing, super::openapi::Starting, super::openapi::Waiting),

@@ -13,7 +13,7 @@ use engine::partition::StatusName;
 use engine::partition::command::Command;
 use serde_json::Value;
 
-use super::openapi::document;
+use super::description::document;
 use super::*;
 use crate::http::convert::stored_json;
 use crate::http::entities::tests::entity;
@@ -277,12 +277,6 @@ async fn reading_a_mutating_path_changes_nothing() {
         assert_eq!(api.plain("GET", &format!("{BASE}/{path}")).await.status, StatusCode::METHOD_NOT_ALLOWED);
     }
     assert!(api.asked().is_empty());
-}
-
-#[test]
-fn the_published_description_is_fresh() {
-    let document = format!("{}\n", document());
-    server::testing::docs::assert_fresh("docs/reference/openapi-durable-functions.json", &document);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Handlers for app leases.
 
-use api::{HubLease, LeaseMoved, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SCHEMA};
+use api::{HubLease, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -19,8 +19,10 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, OptionalJson};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+use crate::http::stale_reads::ReadMode;
+#[cfg(test)]
+use {crate::http::stale_reads::AgeMax, api::LeaseMoved};
 
 /// Attempts to set a policy while the lease changes concurrently.
 const POLICY_TRIES_MAX: usize = 5;
@@ -37,7 +39,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 }
 
 /// Returns a task hub's app lease.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/lease",
     tag = "lease", operation_id = "showLease",
     params(("hub" = String, Path), AgeMax),
@@ -55,7 +57,7 @@ async fn show(
 }
 
 /// Lists the receipts of lease changes.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/lease/changes",
     tag = "lease", operation_id = "listLeaseChanges",
     params(("hub" = String, Path), AgeMax),
@@ -79,7 +81,7 @@ async fn changes(
 /// Moves the lease to another site or app.
 ///
 /// Waits for completion, or returns 202 if the move is still in progress.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/lease/move",
     tag = "lease", operation_id = "moveLease",
     request_body = NewLeaseMove,
@@ -104,7 +106,7 @@ async fn start(
 /// Aborts the move in progress.
 ///
 /// The lease returns to its owner.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/lease/move",
     tag = "lease", operation_id = "giveUpLeaseMove",
     params(("hub" = String, Path)),
@@ -119,7 +121,7 @@ async fn abort(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody
 /// Changes the lease policy.
 ///
 /// Omitted fields are unchanged.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/lease/policy",
     tag = "lease", operation_id = "setLeasePolicy",
     request_body = NewLeasePolicy,
@@ -193,7 +195,7 @@ async fn set_policy(
 /// Approves a pending failback.
 ///
 /// It starts once all other conditions hold.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/lease/approve",
     tag = "lease", operation_id = "approveLeaseReturn",
     params(("hub" = String, Path)),

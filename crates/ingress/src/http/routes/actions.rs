@@ -3,7 +3,7 @@
 //! Each proposes one command and responds once it is durable. Repeating an operation is not an error;
 //! `changed` reports whether this request had an effect.
 
-use api::{Done, PurgeQuery, Purged, Reason, RewindQuery, SCHEMA, Termination, WriteQueued};
+use api::{Done, PurgeQuery, Purged, Reason, RewindQuery, SCHEMA, Termination};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::InstanceId;
@@ -12,7 +12,6 @@ use engine::partition::command::{Command, Purge, RaiseEvent, Restart, Resume, Re
 use engine::partition::effect::{Refusal, Reply};
 use server::auth::{Action, Resource};
 use server::observe::codes;
-use utoipa::IntoParams;
 
 use crate::http::App;
 use crate::http::extract::{
@@ -20,11 +19,13 @@ use crate::http::extract::{
 };
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::queued::WhenUnreachable;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use {crate::http::queued::WhenUnreachable, api::WriteQueued};
 
 /// Describes the header in OpenAPI.
-#[derive(Debug, IntoParams)]
+#[cfg(test)]
+#[derive(Debug, utoipa::IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(in crate::http) struct Idempotency {
     /// Requests with the same key are applied once. Keys are remembered for 10 minutes.
@@ -48,7 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Raises an external event.
 ///
 /// It is buffered until the orchestration awaits it.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}",
     tag = "instances", operation_id = "raiseEvent",
     params(("hub" = String, Path), ("id" = String, Path), ("name" = String, Path), Idempotency, WhenUnreachable),
@@ -72,7 +73,7 @@ async fn raise(
 }
 
 /// Suspends an instance.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/suspend",
     tag = "instances", operation_id = "suspendInstance",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
@@ -94,7 +95,7 @@ async fn suspend(
 }
 
 /// Resumes a suspended or stuck instance.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/resume",
     tag = "instances", operation_id = "resumeInstance",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
@@ -116,7 +117,7 @@ async fn resume(
 }
 
 /// Restarts a finished instance with the same ID, name, version, input and tags.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/restart",
     tag = "instances", operation_id = "restartInstance",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency),
@@ -138,7 +139,7 @@ async fn restart(
 /// Retries the failed steps of a failed instance.
 ///
 /// Completed steps do not run again.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
     tag = "instances", operation_id = "rewindInstance",
     params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
@@ -162,7 +163,7 @@ async fn rewind(
 }
 
 /// Terminates an instance and, by default, its sub-orchestrations.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/terminate",
     tag = "instances", operation_id = "terminateInstance",
     params(("hub" = String, Path), ("id" = String, Path), Idempotency, WhenUnreachable),
@@ -186,7 +187,7 @@ async fn terminate(
 }
 
 /// Purges a finished instance and its history.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/instances/{id}",
     tag = "instances", operation_id = "purgeInstance",
     params(("hub" = String, Path), ("id" = String, Path), PurgeQuery, WhenUnreachable),

@@ -16,8 +16,10 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json, Params};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use crate::http::stale_reads::AgeMax;
+use crate::http::stale_reads::ReadMode;
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -30,7 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Lists task hubs.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs",
     tag = "hubs", operation_id = "listHubs",
     responses((status = 200, body = HubList))
@@ -41,7 +43,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<HubList>, Problem> {
 }
 
 /// Creates a task hub.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs",
     tag = "hubs", operation_id = "createHub",
     request_body = NewHub,
@@ -64,7 +66,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
 }
 
 /// Returns a task hub.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}",
     tag = "hubs", operation_id = "showHub",
     params(("hub" = String, Path), AgeMax),
@@ -87,7 +89,7 @@ async fn show(
 /// Soft-deletes a task hub.
 ///
 /// With `final=true`, permanently removes a deleted hub.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}",
     tag = "hubs", operation_id = "deleteHub",
     params(("hub" = String, Path), DeleteHubQuery),
@@ -113,7 +115,7 @@ async fn delete(
 }
 
 /// Undeletes a soft-deleted task hub.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/undelete",
     tag = "hubs", operation_id = "undeleteHub",
     params(("hub" = String, Path)),

@@ -3,8 +3,7 @@
 //! The node notifies a waiting request; nothing polls.
 
 use api::{
-    History, Instance, InstanceList, InstanceQuery, NewInstance, PageQuery, SCHEMA, StartedInstance, Status,
-    WaitQuery, WriteQueued,
+    History, Instance, InstanceList, NewInstance, PageQuery, SCHEMA, StartedInstance, Status, WaitQuery,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -17,7 +16,7 @@ use server::admin::convert::{parse_span, resolve_time};
 use server::auth::{Action, Resource};
 use server::observe::codes;
 
-use super::actions::{Idempotency, refused};
+use super::actions::refused;
 use super::filter::Selection;
 use crate::http::extract::{
     HubPath, IdempotencyKey, InstancePath, Json, Params, page_size, parse_id, parse_name, parse_new_id,
@@ -25,11 +24,15 @@ use crate::http::extract::{
 };
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::queued::WhenUnreachable;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+use crate::http::stale_reads::ReadMode;
 use crate::http::{App, cursor, id_parameter};
 use crate::request_id;
+#[cfg(test)]
+use {
+    super::actions::Idempotency, crate::http::queued::WhenUnreachable, crate::http::stale_reads::AgeMax,
+    api::InstanceQuery, api::WriteQueued,
+};
 
 /// Largest `timeout` that parses.
 const WAIT_READABLE: std::time::Duration = std::time::Duration::from_secs(1_000_000);
@@ -47,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Starts an instance.
 ///
 /// Retries with the same idempotency key get the same ID and response.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instances",
     tag = "instances", operation_id = "startInstance",
     params(("hub" = String, Path), Idempotency, WhenUnreachable),
@@ -122,7 +125,7 @@ pub(in crate::http) fn wire_number(status: Status) -> i32 {
 /// Lists instances.
 ///
 /// Each request scans a bounded number of instances, so a page can be short or empty although `next` is set.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/instances",
     tag = "instances", operation_id = "listInstances",
     params(("hub" = String, Path), InstanceQuery, AgeMax),
@@ -147,7 +150,7 @@ async fn list(
 ///
 /// For an ID that does not survive in a path, such as `..`, every instance route accepts `-` in its place and the
 /// ID in the query: `/instances/-?id=..`.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/instances/{id}",
     tag = "instances", operation_id = "showInstance",
     params(("hub" = String, Path), ("id" = String, Path), AgeMax),
@@ -167,7 +170,7 @@ async fn show(
 /// Waits for an instance to finish.
 ///
 /// On timeout, returns 202 with its current state.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/instances/{id}/wait",
     tag = "instances", operation_id = "waitForInstance",
     params(("hub" = String, Path), ("id" = String, Path), WaitQuery),
@@ -190,7 +193,7 @@ async fn wait(
 }
 
 /// Returns a page of an instance's history.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/instances/{id}/history",
     tag = "instances", operation_id = "showHistory",
     params(("hub" = String, Path), ("id" = String, Path), PageQuery, AgeMax),

@@ -13,7 +13,7 @@ use crate::http::App;
 use crate::http::extract::{HubPath, Json};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -23,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Returns a task hub's limits.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/limits",
     tag = "hubs", operation_id = "showLimits",
     params(("hub" = String, Path)),
@@ -37,7 +37,7 @@ async fn show(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody
 /// Changes a task hub's limits.
 ///
 /// Activity limits hold across all nodes and workers. Running activities are not interrupted.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/limits",
     tag = "hubs", operation_id = "setLimits",
     params(("hub" = String, Path)),

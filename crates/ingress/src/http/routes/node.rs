@@ -13,7 +13,7 @@ use server::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 use crate::http::extract::HubPath;
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
+use crate::http::route_table::{Route, declare_routes, route};
 use crate::http::{App, openapi};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Liveness probe: succeeds while the process responds.
-#[utoipa::path(
+#[route(
     get, path = "/healthz",
     tag = "node", operation_id = "health",
     responses((status = 200, body = String, content_type = "text/plain"))
@@ -40,7 +40,7 @@ async fn healthz() -> &'static str {
 }
 
 /// Readiness probe: succeeds while the node can serve requests.
-#[utoipa::path(
+#[route(
     get, path = "/readyz",
     tag = "node", operation_id = "ready",
     responses((status = 200, body = String, content_type = "text/plain"))
@@ -61,7 +61,7 @@ async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
 /// Readiness probe for one task hub: succeeds while this node accepts its writes.
 ///
 /// It fails on the standby of a linked hub, so a load balancer can follow the owner.
-#[utoipa::path(
+#[route(
     get, path = "/readyz/hubs/{hub}",
     tag = "node", operation_id = "hubReady",
     params(("hub" = String, Path)),
@@ -75,7 +75,7 @@ async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'s
 }
 
 /// Returns Prometheus metrics.
-#[utoipa::path(
+#[route(
     get, path = "/metrics",
     tag = "node", operation_id = "metrics",
     responses((status = 200, body = String, content_type = "text/plain"))
@@ -115,7 +115,7 @@ fn set_instances(app: &App, status: &NodeStatus) {
 }
 
 /// Returns the status of the responding node.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/status",
     tag = "node", operation_id = "status",
     responses((status = 200, body = NodeStatus))
@@ -126,7 +126,7 @@ async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem>
 }
 
 /// Returns this OpenAPI document.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/openapi.json",
     tag = "node", operation_id = "openapi",
     responses((status = 200, body = serde_json::Value))
@@ -136,7 +136,7 @@ async fn openapi() -> Response {
 }
 
 /// Returns an HTML list of operations.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/docs",
     tag = "node", operation_id = "docs",
     responses((status = 200, body = String, content_type = "text/html"))
@@ -146,7 +146,7 @@ async fn docs() -> Html<String> {
 }
 
 /// Explains an error code.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/errors/{code}",
     tag = "node", operation_id = "explainCode",
     params(("code" = String, Path)),

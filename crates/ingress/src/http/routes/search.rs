@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use api::{BulkAction, BulkFailure, BulkRequest, BulkResult, InstanceCount, InstanceQuery, Reason, SCHEMA};
+use api::{BulkAction, BulkFailure, BulkRequest, BulkResult, InstanceCount, Reason, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::APPROVAL_SECONDS;
@@ -28,9 +28,11 @@ use crate::http::backend::Filter;
 use crate::http::extract::{HubPath, Json, parse_value};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+use crate::http::stale_reads::ReadMode;
 use crate::http::{App, cursor};
+#[cfg(test)]
+use {crate::http::stale_reads::AgeMax, api::InstanceQuery};
 
 /// Every terminated instance stores its own copy of the output.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
@@ -45,7 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Counts the instances that match a filter.
 ///
 /// While `next` is set, repeat the request with it and add up the counts. `limit` and `values` are ignored.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/instance-count",
     tag = "instances", operation_id = "countInstances",
     params(("hub" = String, Path), InstanceQuery, AgeMax),
@@ -74,7 +76,7 @@ async fn count(
 ///
 /// Preview it with `dry_run`. Applying requires `created_before`, normally that of the preview, and handles up to
 /// `limit` instances per request. While `next` is set, repeat the request with it and add up the results.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/instance-actions",
     tag = "instances", operation_id = "actOnInstances",
     params(("hub" = String, Path), InstanceQuery),

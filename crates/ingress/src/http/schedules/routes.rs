@@ -21,10 +21,11 @@ use super::parse;
 use crate::http::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson, Params, page_size};
 use crate::http::permits::Need;
 use crate::http::problem::Problem;
-use crate::http::route_table::{Route, declare_routes};
-use crate::http::routes::actions::Idempotency;
-use crate::http::stale_reads::{AgeMax, ReadMode};
+use crate::http::route_table::{Route, declare_routes, route};
+use crate::http::stale_reads::ReadMode;
 use crate::http::{App, cursor};
+#[cfg(test)]
+use {crate::http::routes::actions::Idempotency, crate::http::stale_reads::AgeMax};
 
 pub(in crate::http) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -40,7 +41,7 @@ pub(in crate::http) fn routes() -> Vec<Route> {
 }
 
 /// Lists schedules.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/schedules",
     tag = "schedules", operation_id = "listSchedules",
     params(("hub" = String, Path), ScheduleQuery, AgeMax),
@@ -63,7 +64,7 @@ async fn list(
 }
 
 /// Returns a schedule.
-#[utoipa::path(
+#[route(
     get, path = "/api/v1/hubs/{hub}/schedules/{name}",
     tag = "schedules", operation_id = "showSchedule",
     params(("hub" = String, Path), ("name" = String, Path), AgeMax),
@@ -91,7 +92,7 @@ pub(super) fn not_found(name: &str) -> Problem {
 }
 
 /// Creates a schedule.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/schedules/{name}",
     tag = "schedules", operation_id = "createSchedule",
     params(("hub" = String, Path), ("name" = String, Path), Idempotency),
@@ -114,7 +115,7 @@ async fn create(
 /// Replaces a schedule's definition.
 ///
 /// Its progress is kept.
-#[utoipa::path(
+#[route(
     put, path = "/api/v1/hubs/{hub}/schedules/{name}",
     tag = "schedules", operation_id = "updateSchedule",
     params(("hub" = String, Path), ("name" = String, Path), UpdateScheduleQuery, Idempotency),
@@ -155,7 +156,7 @@ async fn put_command(
 /// Deletes a schedule.
 ///
 /// Instances that it started keep running.
-#[utoipa::path(
+#[route(
     delete, path = "/api/v1/hubs/{hub}/schedules/{name}",
     tag = "schedules", operation_id = "deleteSchedule",
     params(("hub" = String, Path), ("name" = String, Path)),
@@ -178,7 +179,7 @@ fn change_command(name: &str, request: Option<RequestId>, change: Change) -> Res
 }
 
 /// Pauses a schedule.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/schedules/{name}/pause",
     tag = "schedules", operation_id = "pauseSchedule",
     params(("hub" = String, Path), ("name" = String, Path), Idempotency),
@@ -203,7 +204,7 @@ async fn pause(
 }
 
 /// Resumes a paused schedule from the current time.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/schedules/{name}/resume",
     tag = "schedules", operation_id = "resumeSchedule",
     params(("hub" = String, Path), ("name" = String, Path), Idempotency),
@@ -222,7 +223,7 @@ async fn resume(
 }
 
 /// Starts an extra run of a schedule now.
-#[utoipa::path(
+#[route(
     post, path = "/api/v1/hubs/{hub}/schedules/{name}/trigger",
     tag = "schedules", operation_id = "triggerSchedule",
     params(("hub" = String, Path), ("name" = String, Path), Idempotency),

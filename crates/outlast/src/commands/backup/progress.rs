@@ -3,8 +3,6 @@
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
-
 use crate::cli::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
@@ -54,7 +52,7 @@ impl Drop for ProgressLine<'_> {
 }
 
 /// Polls a job that is stored in the catalog, also through an outage, until `activity` has nothing more to show.
-pub(crate) async fn follow_job<T: DeserializeOwned>(
+pub(crate) async fn follow_job<T>(
     client: &Client,
     request: impl Fn() -> api::Request<T>,
     mut activity: impl FnMut(&T) -> Option<String>,

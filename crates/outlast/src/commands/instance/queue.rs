@@ -25,7 +25,10 @@ impl Queue {
         Ok(())
     }
 
-    pub(crate) fn apply<T>(self, request: api::Request<T>) -> api::Request<api::MaybeQueued<T>> {
+    pub(crate) fn apply<T: serde::de::DeserializeOwned>(
+        self,
+        request: api::Request<T>,
+    ) -> api::Request<api::MaybeQueued<T>> {
         request.or_queue(self.queue_when_unreachable)
     }
 }

@@ -1,20 +1,13 @@
-//! The OpenAPI 3.1 document of the admin API, and an HTML summary of it.
-//!
-//! Handlers describe their operations. This module adds what they share.
-
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::sync::LazyLock;
+//! Derives the OpenAPI document of the admin API. Handlers describe their operations, and this module adds what they share.
 
 use api::ProblemBody;
-use utoipa::openapi::path::{Parameter, ParameterIn, PathItem};
+use utoipa::openapi::path::{Parameter, PathItem};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, Object, Ref, RefOr, ResponseBuilder, Schema, Server};
 use utoipa::{Modify, OpenApi};
 
-use super::route_table::operations;
-use super::routes;
+use crate::http::routes;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -33,7 +26,7 @@ fn build() -> utoipa::openapi::OpenApi {
 }
 
 /// Adds the problem response to every operation.
-pub(super) struct Errors;
+pub(in crate::http) struct Errors;
 
 impl Modify for Errors {
     fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
@@ -61,7 +54,7 @@ impl Modify for Errors {
 }
 
 /// Adds the server URL and security scheme that client generators need.
-pub(super) struct ForGenerators;
+pub(in crate::http) struct ForGenerators;
 
 impl Modify for ForGenerators {
     fn modify(&self, openapi: &mut utoipa::openapi::OpenApi) {
@@ -75,7 +68,7 @@ impl Modify for ForGenerators {
 }
 
 /// Adds length and pattern limits to parameters and makes them non-nullable.
-pub(super) struct Bounds;
+pub(in crate::http) struct Bounds;
 
 /// No control characters.
 const PRINTABLE: &str = "^[^\\x00-\\x1f\\x7f-\\x9f]+$";
@@ -109,7 +102,7 @@ impl Modify for Bounds {
 }
 
 /// The parameters of all operations at a path.
-pub(super) fn parameters_of(path: &mut PathItem) -> impl Iterator<Item = &mut Parameter> {
+pub(in crate::http) fn parameters_of(path: &mut PathItem) -> impl Iterator<Item = &mut Parameter> {
     let operations = [&mut path.get, &mut path.post, &mut path.put, &mut path.delete];
     let parameters = operations.into_iter().flatten().filter_map(|it| it.parameters.as_mut()).flatten();
     parameters
@@ -164,72 +157,12 @@ fn bound(path: &str, name: &str, schema: &mut Object) {
     schema.pattern = Some(pattern.to_owned());
 }
 
-static DOCUMENT: LazyLock<String> =
-    LazyLock::new(|| build().to_pretty_json().expect("the description has only plain values"));
-
-/// The OpenAPI document as JSON.
-pub fn document() -> &'static str {
-    &DOCUMENT
+#[test]
+fn the_embedded_document_is_fresh() {
+    assert_fresh("v1", &build());
 }
 
-/// The parts of a request that a mutating operation does not read.
-#[derive(Debug, Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
-pub(super) struct UnusedInput {
-    pub(super) query: bool,
-    pub(super) body: bool,
-}
-
-/// By method and path.
-static UNUSED_INPUT: LazyLock<BTreeMap<(&str, String), UnusedInput>> = LazyLock::new(|| {
-    let is_of_query =
-        |it: &RefOr<Parameter>| matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Query);
-    let mut found = BTreeMap::new();
-    for (path, item) in build().paths.paths {
-        for (method, operation) in [("POST", item.post), ("PUT", item.put), ("DELETE", item.delete)] {
-            let Some(operation) = operation else { continue };
-            let query = !operation.parameters.iter().flatten().any(is_of_query);
-            found.insert(
-                (method, path.clone()),
-                UnusedInput { query, body: operation.request_body.is_none() },
-            );
-        }
-    }
-    found
-});
-
-/// Both flags are false for reads and for routes outside the admin API.
-pub(super) fn unused_input(method: &'static str, route: &str) -> UnusedInput {
-    let found = (method != "GET").then(|| UNUSED_INPUT.get(&(method, route.to_owned())));
-    found.flatten().copied().unwrap_or_default()
-}
-
-/// The description as a page without scripts.
-pub(super) fn page() -> String {
-    let api = build();
-    let mut page = "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Outlast API</title>\
-        <h1>Outlast API</h1><p>The full description, for tools: <a href=\"openapi.json\">openapi.json</a>.</p><dl>"
-        .to_owned();
-    for (path, item) in &api.paths.paths {
-        for (method, operation) in operations(item) {
-            let summary = operation.summary.as_deref().unwrap_or("");
-            let _infallible =
-                write!(page, "<dt><code>{method} {}</code></dt><dd>{}</dd>", escaped(path), escaped(summary));
-        }
-    }
-    page.push_str("</dl></html>\n");
-    page
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_published_description_is_fresh() {
-        let document = format!("{}\n", super::document());
-        server::testing::docs::assert_fresh("docs/reference/openapi-v1.json", &document);
-    }
+pub(in crate::http) fn assert_fresh(api: &str, document: &utoipa::openapi::OpenApi) {
+    let text = document.to_pretty_json().expect("the document has only plain values") + "\n";
+    server::testing::docs::assert_fresh(&format!("docs/reference/openapi-{api}.json"), &text);
 }
