@@ -1,4 +1,4 @@
-# From the repository root: docker build -f deploy/docker/Dockerfile -t outlast:0.1.0 .
+# From the repository root: docker build -f deploy/docker/Dockerfile -t outlast:0.2.0 .
 FROM docker.io/library/rust:1.95.0-slim-bookworm AS build
 WORKDIR /src
 COPY . .

@@ -29,7 +29,7 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 
 /// The highest cluster version that this build supports. [`since`] and the `…_SINCE` constants gate
 /// features on it.
-pub const EDITION: u32 = 5;
+pub const EDITION: u32 = 6;
 /// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
 /// when joining.
 pub const EDITION_OLDEST: u32 = 1;

@@ -11,6 +11,7 @@ pub(crate) mod text_file;
 pub(crate) mod time;
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
@@ -24,9 +25,14 @@ use crate::commands::{
     status, upgrade,
 };
 
+/// The release, and the highest cluster version that it supports.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    format!("{} (cluster version {})", env!("CARGO_PKG_VERSION"), server::transport::edition::EDITION)
+});
+
 /// Durable orchestrations that outlast machines, racks and regions.
 #[derive(Debug, Parser)]
-#[command(name = "outlast", version, about)]
+#[command(name = "outlast", version = VERSION.as_str(), about)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

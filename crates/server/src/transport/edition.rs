@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{EDITION, EDITION_OLDEST};
+pub use engine::catalog::EDITION;
+use engine::catalog::EDITION_OLDEST;
 use platform::{Clock, Disk};
 
 use crate::observe::codes;
