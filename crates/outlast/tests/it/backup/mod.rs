@@ -2,6 +2,7 @@
 
 mod clustered;
 mod damage;
+mod directory;
 mod disaster;
 mod linked;
 mod replace;

@@ -1,0 +1,89 @@
+//! A backup directory that is unmounted, swapped or lost, and its permissions.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::*;
+
+/// Runs `during` while `other` stands in place of the store.
+fn while_replaced(store: &Path, other: &Path, during: impl FnOnce()) {
+    let away = store.with_extension("away");
+    std::fs::rename(store, &away).and_then(|()| std::fs::rename(other, store)).unwrap();
+    during();
+    std::fs::rename(store, other).and_then(|()| std::fs::rename(&away, store)).unwrap();
+}
+
+/// The instances that a new cluster restores from the store alone.
+fn restored(store: &Path) -> Vec<String> {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    run(&server, &format!("cluster restore --from {} --yes", file_url(store)));
+    instances(&server, "orders")
+}
+
+#[test]
+fn an_unmounted_directory_is_an_outage_and_leaves_no_hole() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(2, FREQUENT);
+    let mount_point = scratch.join("bare");
+    std::fs::create_dir(&mount_point).unwrap();
+    run(&server, "hub create other --partitions 1");
+    for id in ["outage-1", "outage-2"] {
+        while_replaced(&store, &mount_point, || {
+            start(&server, "orders", id);
+            wait_for_problem(&server, &json!("OL-6013"));
+            server.kill_and_restart();
+            let enable = format!("backup enable other --to {}", file_url(&store));
+            for command in ["backup create orders", "backup list orders", &enable] {
+                assert!(refused(&server, command, "OL-6003").contains("mount"));
+            }
+        });
+        assert_eq!(std::fs::read_dir(&mount_point).unwrap().count(), 0);
+        create(&server, "orders");
+        wait_for_problem(&server, &Value::Null);
+    }
+    assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
+    server.kill();
+    assert_eq!(restored(&store), ["first", "outage-1", "outage-2"]);
+}
+
+#[test]
+fn another_store_at_the_same_path_receives_no_segments() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let other = scratch.join("other");
+    std::fs::create_dir_all(other.join("archives")).unwrap();
+    while_replaced(&store, &other, || {
+        start(&server, "orders", "swapped");
+        refused(&server, "backup create orders", "OL-6003");
+        wait_for_problem(&server, &json!("OL-6013"));
+    });
+    assert!(!other.join("data").exists());
+    create(&server, "orders");
+    server.kill();
+    assert_eq!(restored(&store), ["first", "swapped"]);
+}
+
+#[test]
+fn the_printed_remedy_replaces_a_lost_directory() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    std::fs::rename(&store, scratch.join("lost")).unwrap();
+    assert!(refused(&server, "backup create orders", "OL-6003").contains("outlast backup disable"));
+    run(&server, "backup disable orders --yes");
+    run(&server, &format!("backup enable orders --to {}", file_url(&store)));
+    create(&server, "orders");
+    server.kill();
+    assert_eq!(restored(&store), ["first"]);
+}
+
+#[test]
+fn folders_that_an_earlier_release_left_open_become_private() {
+    let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    server.stop();
+    assert_eq!(mode(&objects(&store, "pages")[0]), 0o600);
+    let folders = ["", "archives", "catalogs", "data"].map(|name| store.join(name));
+    for folder in &folders {
+        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    server.restart();
+    create(&server, "orders");
+    assert_eq!(folders.map(|it| mode(&it)), [0o755, 0o700, 0o700, 0o700]);
+}
