@@ -24,13 +24,13 @@ pub const LINKS: &[&str] = &[
     "owner-retired-without-its-tail",
 ];
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
 /// Switches one bug on for this thread, or all off.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn set(name: Option<&'static str>) {
     assert!(
         name.is_none_or(|name| ALL.contains(&name) || LINKS.contains(&name)),
@@ -40,14 +40,14 @@ pub fn set(name: Option<&'static str>) {
 }
 
 /// Whether the bug is switched on for this thread.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
     debug_assert!(ALL.contains(&name) || LINKS.contains(&name), "seeded bug {name} is listed");
     ACTIVE.get() == Some(name)
 }
 
-/// Whether the bug is switched on: never, without the feature `mutants`.
-#[cfg(not(feature = "mutants"))]
+/// Whether the bug is switched on: never in a release build.
+#[cfg(not(debug_assertions))]
 #[inline]
 pub const fn active(_name: &str) -> bool {
     false

@@ -13,14 +13,14 @@ thread_local! {
 }
 
 /// Switches one bug on for this thread, or all off.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn set(name: Option<&'static str>) {
     assert!(name.is_none_or(|name| ALL.contains(&name)), "seeded bug {name:?} is in ALL");
     ACTIVE.set(name);
 }
 
-/// Always false without the `mutants` feature.
+/// Always false in a release build.
 pub(crate) fn active(name: &str) -> bool {
     debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
-    cfg!(feature = "mutants") && ACTIVE.get() == Some(name)
+    cfg!(debug_assertions) && ACTIVE.get() == Some(name)
 }

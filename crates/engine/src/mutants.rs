@@ -192,13 +192,13 @@ pub const ALL: &[&str] = &[
     CHECKPOINTED_ROW_NOT_REMOVED,
 ];
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
 /// Switches one bug on for this thread, or all off. An unknown name is an error naming it.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn activate(name: Option<&str>) -> Result<(), String> {
     let found = match name {
         None => None,
@@ -211,13 +211,13 @@ pub fn activate(name: Option<&str>) -> Result<(), String> {
 }
 
 /// Whether this bug is switched on, on this thread.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
     ACTIVE.with(|active| active.get() == Some(name))
 }
 
-/// Never, without the feature `mutants`.
-#[cfg(not(feature = "mutants"))]
+/// Always false in a release build.
+#[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn active(_name: &str) -> bool {
     false

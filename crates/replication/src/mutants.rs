@@ -37,27 +37,27 @@ pub const ALL: &[&str] = &[
     "entries-joined-elsewhere",
 ];
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
 /// Switches one bug on for this thread, or all off.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn set(name: Option<&'static str>) {
     assert!(name.is_none_or(|name| ALL.contains(&name)), "seeded bug {name:?} is in ALL");
     ACTIVE.set(name);
 }
 
 /// Whether the bug is switched on for this thread.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
     debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
     ACTIVE.get() == Some(name)
 }
 
-/// Whether the bug is switched on: never, without the feature `mutants`.
-#[cfg(not(feature = "mutants"))]
+/// Whether the bug is switched on: never in a release build.
+#[cfg(not(debug_assertions))]
 #[inline]
 pub const fn active(_name: &str) -> bool {
     false

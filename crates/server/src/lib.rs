@@ -27,7 +27,7 @@ pub mod peers;
 pub mod recovery;
 pub mod retention;
 pub mod schedules;
-#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
 pub mod testing;
 pub mod transport;
 pub mod unattended;

@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     /// Omit the coverage table and the summary
     #[arg(long)]
     pub(crate) quiet: bool,
-    /// Enable this seeded bug (needs --features mutants)
+    /// Enable this seeded bug
     #[arg(long, value_name = "NAME", value_parser = mutant)]
     pub(crate) mutant: Option<Mutant>,
     /// Enable each seeded bug in turn, and fail if the seeds do not detect one

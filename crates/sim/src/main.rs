@@ -100,8 +100,8 @@ fn per_second(count: u64, seconds: f64) -> f64 {
 
 /// Switches every seeded bug on in turn; each must be found within the seeds.
 fn each_mutant(arguments: &Arguments) -> ExitCode {
-    if cfg!(not(feature = "mutants")) {
-        eprintln!("built without seeded bugs: cargo sim needs --features mutants");
+    if cfg!(not(debug_assertions)) {
+        eprintln!("a release build has no seeded bugs: use `cargo sim`");
         return ExitCode::from(2);
     }
     // Many a seeded bug ends in an assertion; that is a find, not something to shout about.

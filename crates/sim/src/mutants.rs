@@ -194,7 +194,7 @@ const ELSEWHERE: &[&str] = &[
 ];
 
 /// Switches one seeded bug on for this thread, and every other off.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn set(mutant: Option<Mutant>) {
     let of = |of| mutant.filter(|mutant| mutant.of == of).map(|mutant| mutant.name);
     // Names come from `all`, so each crate knows its own.
@@ -207,7 +207,7 @@ pub fn set(mutant: Option<Mutant>) {
 }
 
 /// Switches nothing: this program was built without seeded bugs.
-#[cfg(not(feature = "mutants"))]
+#[cfg(not(debug_assertions))]
 pub fn set(_mutant: Option<Mutant>) {}
 
 #[cfg(test)]

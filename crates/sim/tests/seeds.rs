@@ -30,6 +30,20 @@ fn whole_clusters_become_what_their_catalog_says_on_every_seed() {
     check(0..4, Shape::Cluster);
 }
 
+#[test]
+fn backups_and_recoveries_pass_their_checkers() {
+    for shape in [Shape::Backup, Shape::Recovery] {
+        check(0..4, shape);
+    }
+}
+
+#[test]
+fn failovers_upgrades_and_links_pass_their_checkers() {
+    for shape in [Shape::Flapping, Shape::Upgrade, Shape::Link] {
+        check(0..10, shape);
+    }
+}
+
 /// The whole trace of a seed, from a process of its own.
 fn trace(seed: u64, shape: Shape) -> Vec<u8> {
     let program = env!("CARGO_BIN_EXE_sim");

@@ -10,12 +10,19 @@ use crate::process::cargo;
 pub(crate) fn run(crates: &[String]) -> Result<()> {
     cargo(&["fmt", "--all"]).succeed()?;
     crate::test::peers::handler_cargo("fmt").succeed()?;
-    let mut chosen = Vec::new();
-    for name in crates {
-        chosen.extend(["--package", name]);
+    let tests = match crates {
+        [] => crate::test::build::workspace("test"),
+        _ => crates.iter().fold(cargo(&["test"]), |run, name| run.args(&["--package", name])),
+    };
+    let tests = tests.args(&["--quiet", "--tests"]);
+    if crates.is_empty() || crates.iter().any(|name| name == "outlast-ingress") {
+        // Other tests read the embedded OpenAPI documents, so these must be written and compiled in first.
+        let derive = crate::test::build::workspace("test").args(&[
+            "--quiet",
+            "--tests",
+            "the_embedded_document_is_fresh",
+        ]);
+        derive.env("UPDATE_DOCS", "1").succeed()?;
     }
-    if chosen.is_empty() {
-        chosen.push("--workspace");
-    }
-    cargo(&["test", "--quiet"]).args(&chosen).env("UPDATE", "1").env("UPDATE_DOCS", "1").succeed()
+    tests.env("UPDATE", "1").env("UPDATE_DOCS", "1").succeed()
 }

@@ -18,13 +18,14 @@ use std::process::ExitCode;
 
 const USAGE: &str = "\
 usage: cargo xtask <task>
-  test [SECTION...]   run everything CI runs, or the named sections (see test --list)
-  test --quick        run the lints and the fast unit tests
+  test                run the tests that need only Rust and a C compiler
+  test --all          run the full gate, as CI does
+  test SECTION...     run the named sections (see test --list)
   fix [PACKAGE...]    format, and regenerate reference pages and expected outputs
   tidy                check the source rules
-  sim [ARGS...]       run a release build of the simulator (see sim --help)
+  sim [ARGS...]       run an optimised build of the simulator (see sim --help)
   soak [MINUTES]      simulate fresh seeds, for 60 minutes by default
-  upgrade [REVISION]  test a rolling upgrade from a revision, by default the previous cluster version;
+  upgrade [REVISION]  test a rolling upgrade from a revision, by default the last release;
                       upgrade --binary PATH starts from an existing binary
   bench [ARGS...]     run the benchmarks; bench --dist uses the dist build, bench --prebuilt DIR an existing one;
                       bench peers, python, instructions or tables runs a comparison
@@ -42,9 +43,7 @@ fn main() -> ExitCode {
         "fix" => fix::run(&rest),
         "tidy" => tidy::run(),
         "sdk-api" => tidy::sdk_api::print(),
-        "sim" => process::cargo(&["run", "--quiet", "--release", "--package", "outlast-sim", "--"])
-            .args(&rest)
-            .succeed(),
+        "sim" => process::cargo(&["sim"]).args(&rest).succeed(),
         "soak" => soak::run(&rest),
         "upgrade" => test::upgrade::run(&rest),
         "bench" => bench::run(&rest),

@@ -1,10 +1,10 @@
 //! Runs child processes. A process that exceeds its time limit is killed together with its children.
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write as _};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
@@ -58,6 +58,12 @@ impl Program {
         self
     }
 
+    /// Unsets an environment variable.
+    pub(crate) fn env_remove(mut self, name: &str) -> Self {
+        self.command.env_remove(name);
+        self
+    }
+
     /// Runs it elsewhere than at the root.
     pub(crate) fn directory(mut self, directory: &Path) -> Self {
         self.command.current_dir(directory);
@@ -88,6 +94,7 @@ impl Program {
         let mut child = self.command.spawn().with_context(|| format!("start `{}`", self.shown))?;
         // The command holds the pipe's writing ends; while it does, reading does not end.
         self.command.stdout(Stdio::null()).stderr(Stdio::null());
+        let mut watchdog = watch_group(child.id())?;
         let (send, receive) = sync_channel(1_024);
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(lines).split(b'\n').map_while(std::io::Result::ok) {
@@ -104,10 +111,10 @@ impl Program {
                 Err(RecvTimeoutError::Timeout) => break false,
             }
         };
-        if !in_time {
-            let group = format!("-{}", child.id());
-            program("kill").args(&["-KILL", "--", group.as_str()]).succeed()?;
+        if let Some(mut disarm) = watchdog.stdin.take().filter(|_| in_time) {
+            writeln!(disarm).context("stop the watchdog")?;
         }
+        watchdog.wait().context("wait for the watchdog")?;
         drop(receive);
         let status = child.wait().with_context(|| format!("wait for `{}`", self.shown))?;
         if !in_time {
@@ -124,6 +131,14 @@ impl Program {
             (false, stderr) => bail!("`{}` failed: {status}\n{stderr}", self.shown),
         }
     }
+}
+
+/// Starts a shell that kills a process group if its input ends without a line, which includes our own death. Ctrl-C
+/// does not reach that group, and would otherwise leave tests and their servers running.
+fn watch_group(group: u32) -> Result<Child> {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("read -r line || kill -s KILL -- -{group}")]);
+    shell.stdin(Stdio::piped()).process_group(0).spawn().context("start the watchdog")
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ fn transfers_keep_their_total_and_items_are_consumed_once_in_order() {
     (0..10).for_each(simulate);
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 #[test]
 fn the_simulation_finds_each_seeded_bug() {
     use engine::mutants::{

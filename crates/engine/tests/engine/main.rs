@@ -32,7 +32,7 @@ mod scenarios;
 mod schedules;
 mod script;
 mod search;
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 mod seeded_bugs;
 mod support;
 mod upgrades;

@@ -152,13 +152,18 @@ fn welcome(endpoints: &Endpoints, data: &Path) {
     let explorer = endpoints.http.first().map(|address| {
         format!("http{}://{address}/ui/", if endpoints.guarded.contains(address) { "s" } else { "" })
     });
-    let lines = [
+    let mut lines = vec![
         format!("outlast {} · data in {}", env!("CARGO_PKG_VERSION"), data.display()),
         format!("  SDKs  {}", joined(&endpoints.grpc)),
         format!("  API   {}", joined(&endpoints.http)),
         format!("  UI    {}", explorer.unwrap_or_default()),
         "  stop  Ctrl-C or SIGTERM shuts down gracefully".to_owned(),
     ];
+    if cfg!(debug_assertions) {
+        lines.push(
+            "  note  unoptimised build: use `cargo build --release` for production and benchmarks".to_owned(),
+        );
+    }
     say(lines.join("\n"));
 }
 

@@ -154,8 +154,8 @@ impl Program {
 
     /// Sends a signal by name.
     pub(crate) fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([format!("-{name}"), self.id().to_string()]).status();
-        assert!(sent.expect("there is a kill command").success());
+        let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {}", self.id())]).status();
+        assert!(sent.expect("there is a shell").success());
     }
 
     /// All it has said until now, without waiting for more.
@@ -225,8 +225,15 @@ fn sdk(language: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sdk").join(language)
 }
 
-/// What `cargo xtask test blackbox` says about where something is.
+/// The path of a tool that `cargo xtask test --all` provides.
+///
+/// Without it the test fails, after recording the variable so that the runner can report the test as skipped.
 pub(crate) fn given(variable: &str) -> PathBuf {
-    let set = std::env::var_os(variable);
-    set.unwrap_or_else(|| panic!("{variable} is not set: run `cargo xtask test blackbox`")).into()
+    if let Some(path) = std::env::var_os(variable) {
+        return path.into();
+    }
+    if let (Some(unmet), Some(test)) = (std::env::var_os("OUTLAST_UNMET"), std::thread::current().name()) {
+        std::fs::write(Path::new(&unmet).join(test), variable).expect("the runner has created the directory");
+    }
+    panic!("{variable} is not set: run `cargo xtask test blackbox`")
 }

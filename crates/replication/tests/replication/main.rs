@@ -7,7 +7,7 @@ mod hostile_messages;
 mod members;
 mod members_accidents;
 mod members_model;
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 mod mutants;
 mod one_voter;
 mod suspects;

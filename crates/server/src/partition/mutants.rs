@@ -1,7 +1,7 @@
 //! Seeded bugs, which the simulator enables one at a time to test its checkers.
 //!
 //! Each is written at the line it breaks, behind `active("its-name")`, which is always false
-//! without the `mutants` feature.
+//! in a release build.
 
 /// The seeded bugs of the partition core, of what other nodes are told and believed, and of queued writes.
 pub const ALL: &[&str] = &[
@@ -63,27 +63,27 @@ pub const ALL: &[&str] = &[
     "new-leader-forgets-freeze",
 ];
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
 /// Switches one bug on for this thread, or all off.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn set(name: Option<&'static str>) {
     assert!(name.is_none_or(|name| ALL.contains(&name)), "seeded bug {name:?} is in ALL");
     ACTIVE.set(name);
 }
 
 /// Whether the bug is switched on for this thread.
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
     debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
     ACTIVE.get() == Some(name)
 }
 
-/// Whether the bug is switched on: never, without the feature `mutants`.
-#[cfg(not(feature = "mutants"))]
+/// Whether the bug is switched on: never in a release build.
+#[cfg(not(debug_assertions))]
 #[inline]
 pub const fn active(_name: &str) -> bool {
     false

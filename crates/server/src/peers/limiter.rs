@@ -377,7 +377,7 @@ mod tests {
         assert!(gate.arrived(HERE, None, Bytes::from_static(b"11111111")).0, "what has no token");
         assert!(next(&gate).is_some(), "is not counted");
     }
-    #[cfg(feature = "mutants")]
+    #[cfg(debug_assertions)]
     #[test]
     fn the_seeded_bug_of_the_gate_is_found() {
         mutants::set(Some("worker-has-more-than-its-slots"));

@@ -395,7 +395,7 @@ mod tests {
         assert!(routing.lock().entries.is_empty(), "a hub that is removed does not come back");
     }
 
-    #[cfg(feature = "mutants")]
+    #[cfg(debug_assertions)]
     #[test]
     fn every_seeded_bug_of_the_table_is_found() {
         let checks: [fn(); 2] = [

@@ -1,4 +1,4 @@
-//! What tests of this crate share with those of `ingress`; built for them alone, by the feature `testing`.
+//! Test support shared with `ingress`. It has no feature flag, so that tests reuse the ordinary build of this crate.
 //!
 //! [`cable`] carries frames between nodes of one process, [`cluster`] starts such nodes, [`docs`] keeps generated
 //! pages fresh, [`clock`] jumps. Not here: listeners.

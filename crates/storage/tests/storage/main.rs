@@ -13,7 +13,7 @@ mod log_files;
 mod log_rot;
 mod log_salvage;
 mod log_tail;
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 mod mutants;
 mod tables_copy;
 mod tables_packing;

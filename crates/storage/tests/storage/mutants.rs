@@ -1,6 +1,6 @@
 //! Each bug put in on purpose is found by a check that passes without it.
 //!
-//! Not here: the bugs (`storage::mutants`). Built with the feature `mutants` only.
+//! Not here: the bugs (`storage::mutants`). Built only with debug assertions.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -16,6 +16,7 @@ pub(super) fn install(package: &str, prefix: &Path) -> Result<()> {
     program(client)
         .args(&["create", "--yes", "--override-channels", "--channel", "conda-forge", package, "--prefix"])
         .args(&[prefix])
+        .env("CONDA_PKGS_DIRS", crate::repository::in_target("conda-cache")?)
         .output()
         .with_context(|| format!("install {package} from conda-forge"))
         .map(drop)

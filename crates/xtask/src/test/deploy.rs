@@ -2,26 +2,20 @@
 //!
 //! The black-box test `deploy` runs the rendered chart, and compares the queries with real metrics.
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::alerts::promtool;
-use super::conda;
-use super::sections::in_target;
 use super::tally::Tally;
+use super::tools::Tool;
 use crate::process::program;
-use crate::repository::{files, root};
+use crate::repository::{files, in_target, root};
 
 const CHART: &str = "deploy/helm/outlast";
-const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
 
 pub(super) fn run(tally: &mut Tally) -> Result<()> {
-    let (helm, files) = (helm()?, files()?);
+    let files = files()?;
     for values in files.iter().filter(|path| path.starts_with(CHART) && path.ends_with("values.yaml")) {
-        let lint = program(&helm).args(&["lint", "--strict", "--quiet", CHART, "--values", values.as_str()]);
-        tally.check(&format!("helm lint with {values}"), lint.succeed());
+        tally.check(&format!("helm lint with {values}"), lint_chart(values));
     }
     for dashboard in files.iter().filter(|path| path.starts_with("deploy/grafana/")) {
         tally.check(&format!("queries of {dashboard}"), parse_queries(dashboard));
@@ -29,20 +23,8 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-/// Finds Helm in `OUTLAST_HELM` or on the `PATH`, or else installs conda-forge's build in the target directory.
-pub(super) fn helm() -> Result<PathBuf> {
-    if let Some(given) = std::env::var_os("OUTLAST_HELM") {
-        return Ok(given.into());
-    }
-    let prefix = in_target("helm")?;
-    let installed = prefix.join("bin/helm");
-    for helm in [installed.clone(), "helm".into()] {
-        if program(&helm).args(&["version"]).output().is_ok() {
-            return Ok(helm);
-        }
-    }
-    conda::install(HELM_PACKAGE, &prefix).context("install Helm, which is not on the PATH")?;
-    Ok(installed)
+fn lint_chart(values: &str) -> Result<()> {
+    program(Tool::Helm.find()?).args(&["lint", "--strict", "--quiet", CHART, "--values", values]).succeed()
 }
 
 /// promtool parses only rule files, so each query becomes a recording rule.
@@ -58,5 +40,5 @@ fn parse_queries(path: &str) -> Result<()> {
     }
     let file = in_target("dashboard-rules.yaml")?;
     std::fs::write(&file, json!({ "groups": [{ "name": path, "rules": rules }] }).to_string())?;
-    program(promtool()?).args(&["check", "rules"]).args(&[&file]).succeed()
+    program(Tool::Promtool.find()?).args(&["check", "rules"]).args(&[&file]).succeed()
 }

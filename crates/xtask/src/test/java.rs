@@ -1,28 +1,27 @@
 //! Downloads the Java SDK from Maven Central, pinned by hash in `jars.txt`, and compiles its test programs.
 //!
-//! Both steps repeat when the list or a program changes. If there is no JDK, Debian's is installed.
+//! Both steps repeat when the list or a program changes.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
-use super::debian;
+use super::sdks;
+use super::tools::Tool;
 use crate::process::program;
-use crate::repository::{root, target};
+use crate::repository::{in_target, root};
 
 const SOURCES: &str = "crates/outlast/tests/sdk/java";
 const FETCH: &str = include_str!("jars.py");
 /// The programs are written in the language of this version.
 const VERSION_MIN: u32 = 17;
 
-/// Installs what is not there, with this Python. Gives back the class path of the programs.
-pub(super) fn install(python: &Path) -> Result<OsString> {
-    let place = std::path::absolute(target().join("java")).context("find the target directory")?;
+/// Returns the class path of the programs.
+pub(super) fn install() -> Result<PathBuf> {
+    let (compiler, place) = (Tool::Java.find()?, in_target("java")?);
     let (jars, classes) = (place.join("jars"), place.join("classes"));
     let all_jars = jars.join("*");
-    let class_path = [all_jars.as_os_str(), classes.as_os_str()].join(":".as_ref());
-    compiler()?;
+    let class_path = [all_jars.as_os_str(), classes.as_os_str()].join(":".as_ref()).into();
     let list = root().join(SOURCES).join("jars.txt");
     let programs = programs()?;
     let read =
@@ -33,13 +32,13 @@ pub(super) fn install(python: &Path) -> Result<OsString> {
         return Ok(class_path);
     }
     println!("install the Java SDK in {}", place.display());
-    program(python)
+    program(sdks::python()?)
         .args(&["-c", FETCH])
         .args(&[&list, &jars])
         .succeed()
         .context("get the Java SDK from Maven Central")?;
     std::fs::create_dir_all(&classes).with_context(|| format!("create {}", classes.display()))?;
-    program("javac")
+    program(compiler)
         .args(&["-nowarn", "-encoding", "UTF-8", "-cp"])
         .args(&[all_jars.as_os_str(), "-d".as_ref(), classes.as_os_str()])
         .args(&programs)
@@ -58,19 +57,9 @@ fn programs() -> Result<Vec<PathBuf>> {
     Ok(programs)
 }
 
-/// Sees to it that there is a compiler, and with it a Java to run programs.
-fn compiler() -> Result<()> {
-    let ask = || program("javac").args(&["-version"]).output();
-    let said = ask().or_else(|_| {
-        debian::install(&["default-jdk-headless"])?;
-        ask()
-    });
-    let said =
-        said.with_context(|| format!("find a compiler: install a JDK, version {VERSION_MIN} or later"))?;
-    match version(&said) {
-        Some(version) if version >= VERSION_MIN => Ok(()),
-        Some(_) | None => bail!("this is `{}`: install a JDK of version {VERSION_MIN} or later", said.trim()),
-    }
+/// Whether this compiler can build the programs.
+pub(super) fn is_recent(compiler: &Path) -> bool {
+    program(compiler).args(&["-version"]).output().is_ok_and(|it| version(&it) >= Some(VERSION_MIN))
 }
 
 /// Of `javac 17.0.15`.

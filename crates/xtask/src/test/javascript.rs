@@ -25,8 +25,7 @@ pub(super) fn lint(tally: &mut Tally) -> Result<()> {
     let mut linted = files()?;
     linted
         .retain(|path| (path.ends_with(".js") || path.ends_with(".mjs")) && !EXEMPT.contains(&path.as_str()));
-    let node = sdks::node(&sdks::python()?)?;
-    let tools = sdks::install_browser_tools(&node)?;
+    let (node, tools) = (sdks::node()?, sdks::browser_tools()?);
     let tool = |script: &str| program(&node).args(&[tools.join("node_modules").join(script)]);
     let eslint = tool("eslint/bin/eslint.js")
         .args(&["--max-warnings=0", "--config=crates/outlast/tests/browser/eslint.config.mjs"])

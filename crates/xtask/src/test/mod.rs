@@ -1,11 +1,12 @@
-//! `cargo xtask test`: runs the sections of the gate and prints a summary.
+//! `cargo xtask test`: runs the basic sections, or with `--all` the full gate, and prints a summary.
 //!
-//! A failed section does not stop later ones, and a missing prerequisite counts as a failure. Nothing is written to the
-//! source tree.
+//! A failed section does not stop later ones. Tests that lack a tool are skipped, or fail if `CI` is set. Nothing is
+//! installed outside the target directory.
 
 mod alerts;
+mod blackbox;
+pub(crate) mod build;
 mod conda;
-mod debian;
 mod deploy;
 mod go;
 mod java;
@@ -17,68 +18,118 @@ mod sdks;
 mod sections;
 mod simulation;
 mod tally;
+mod tools;
 pub(crate) mod upgrade;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 pub(crate) use sdks::python_packages;
-pub(crate) use sections::measure_sites;
 
-use sections::{QUICK, Run, SECTIONS, Section};
+use crate::process::cargo;
+use crate::repository::in_target;
+use sections::{BASIC, EXTENDED, Run, Section};
 use tally::Tally;
+use tools::Tool;
 
-/// Runs the sections named, or all.
+/// A section that hangs is ended after this, far over what it needs on two busy cores.
+const LIMIT: Duration = Duration::from_secs(45 * 60);
+const USAGE: &str = "usage: cargo xtask test [--all | --list | SECTION...]";
+
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let (flags, names): (Vec<&str>, Vec<&str>) =
-        arguments.iter().map(String::as_str).partition(|word| ["--list", "--quick"].contains(word));
-    let chosen = select(if flags.contains(&"--quick") { QUICK } else { SECTIONS }, &names)?;
-    if flags.contains(&"--list") {
-        chosen.iter().for_each(|section| println!("{:<12} {}", section.name, section.about));
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    if arguments.iter().any(|it| ["--list", "--help", "-h"].contains(it)) {
+        println!("{USAGE}");
+        list("`cargo xtask test` runs", BASIC);
+        list("`cargo xtask test --all` adds", EXTENDED);
         return Ok(());
     }
-    let began = Instant::now();
-    let (mut total, mut times) = (Tally::default(), Vec::new());
-    let mut simulation =
-        chosen.iter().any(|section| matches!(section.run, Run::Simulation)).then(simulation::begin);
-    for section in chosen {
-        println!("\n=== {}: {} (after {} s)", section.name, section.about, began.elapsed().as_secs());
-        let began = Instant::now();
-        let mut tally = Tally::default();
-        let outcome = match section.run {
-            Run::InTurn(run) => run(&mut tally),
-            Run::Simulation => simulation.take().unwrap_or_else(simulation::begin).finish(&mut tally),
-        };
-        if let Err(error) = outcome {
-            tally.fail(format!("{}: {error:#}", section.name));
-        }
-        times.push((section.name, began.elapsed(), tally.passed, tally.failed()));
-        total.add(tally);
+    let chosen = select(&arguments)?;
+    let is_ci = std::env::var("CI").is_ok_and(|it| !["", "0", "false"].contains(&it.as_str()));
+    let needed: BTreeSet<Tool> = chosen.iter().flat_map(|section| section.tools).copied().collect();
+    for tool in needed.into_iter().filter(|tool| tool.find().is_err()) {
+        let effect = if is_ci { "fail" } else { "be skipped" };
+        println!("missing: {tool:?}. Its tests will {effect}; {}", tool.remedy());
     }
-    report(&times, &total, began.elapsed());
-    if total.failed() > 0 {
-        bail!("{} failed", total.failed())
+    let total = run_sections(&chosen, is_ci)?;
+    total.skipped.iter().for_each(|test| println!("skipped: {test}"));
+    total.failures.iter().for_each(|failure| println!("failed: {failure}"));
+    println!("{} passed, {} failed, {} skipped", total.passed, total.failed(), total.skipped.len());
+    ensure!(total.failed() == 0, "{} failed", total.failed());
+    if arguments.is_empty() {
+        list("`cargo xtask test --all` adds", EXTENDED);
     }
     Ok(())
 }
 
-fn select(sections: &'static [Section], names: &[&str]) -> Result<Vec<&'static Section>> {
-    let known: Vec<&str> = sections.iter().map(|section| section.name).collect();
-    if let Some(unknown) = names.iter().find(|name| !known.contains(name)) {
-        bail!("unknown section `{unknown}`: choose from {}", known.join(", "));
-    }
-    Ok(sections.iter().filter(|section| names.is_empty() || names.contains(&section.name)).collect())
+fn list(title: &str, sections: &[Section]) {
+    println!("\n{title}:");
+    sections.iter().for_each(|section| println!("  {:<11} {}", section.name, section.about));
 }
 
-fn report(times: &[(&str, Duration, u64, u64)], total: &Tally, took: Duration) {
+fn select(arguments: &[&str]) -> Result<Vec<&'static Section>> {
+    // `--quick` is the former name of the default.
+    let names = Vec::from_iter(arguments.iter().copied().filter(|it| !["--all", "--quick"].contains(it)));
+    let all = || BASIC.iter().chain(EXTENDED);
+    let known: Vec<&str> = all().map(|section| section.name).collect();
+    if let Some(unknown) = names.iter().find(|name| !known.contains(name)) {
+        bail!("unknown argument `{unknown}`\n{USAGE}\nsections: {}", known.join(", "));
+    }
+    if names.is_empty() && !arguments.contains(&"--all") {
+        return Ok(BASIC.iter().collect());
+    }
+    Ok(all().filter(|section| names.is_empty() || names.contains(&section.name)).collect())
+}
+
+fn run_sections(chosen: &[&Section], is_ci: bool) -> Result<Tally> {
+    let (began, mut total, mut rows) = (Instant::now(), Tally::default(), Vec::new());
+    let row = |name: &str, since: Instant| format!("{name:<11} {:>5} s", since.elapsed().as_secs());
+    if chosen.iter().any(|section| !matches!(section.run, Run::Lint(_))) {
+        println!("=== build: the server, the simulator and the tests");
+        build::tests().context("the build failed, so no test was run")?;
+        rows.push(row("build", began));
+    }
+    let mut simulation =
+        chosen.iter().any(|section| matches!(section.run, Run::Simulation)).then(simulation::begin);
+    for (number, Section { name, about, run, .. }) in (1..).zip(chosen) {
+        println!("\n=== {number}/{} {name}: {about} (after {} s)", chosen.len(), began.elapsed().as_secs());
+        let (began, mut tally) = (Instant::now(), Tally { requires_tools: is_ci, ..Tally::default() });
+        let outcome = match run {
+            Run::Lint(run) | Run::Test(run) => run(&mut tally),
+            Run::Simulation => simulation.take().unwrap_or_else(simulation::begin).finish(&mut tally),
+        };
+        if outcome.is_err() {
+            tally.check(&format!("section {name}"), outcome);
+        }
+        let (passed, failed, skipped) = (tally.passed, tally.failed(), tally.skipped.len());
+        rows.push(format!("{} {passed:>6} passed {failed:>4} failed {skipped:>4} skipped", row(name, began)));
+        total.add(tally);
+    }
     // Often only the end of a log is kept, or read.
     total.reasons.iter().for_each(|reason| println!("\n{reason}"));
-    println!("\n=== result");
-    for (name, took, passed, failed) in times {
-        println!("{name:<12} {:>7.1} s  {passed:>5} passed  {failed:>3} failed", took.as_secs_f64());
+    println!("\n=== result\n{}\n{}", rows.join("\n"), row("total", began));
+    Ok(total)
+}
+
+/// Measures how long task hubs pause when they move between sites.
+pub(crate) fn measure_sites() -> Result<()> {
+    cargo(&["build", "--release", "--package", "outlast"]).succeed()?;
+    let test = blackbox::tests().args(&["--", "--nocapture", "sites::times::"]);
+    test.env("OUTLAST_BIN", in_target("release/outlast")?).env("OUTLAST_PYTHON", sdks::python()?).succeed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_sections_need_no_tool_and_come_first_in_the_gate() {
+        let names = |arguments| Vec::from_iter(select(arguments).unwrap().iter().map(|it| it.name));
+        assert!(select(&[]).unwrap().iter().all(|section| section.tools.is_empty()));
+        assert!(names(&["--all"]).starts_with(&names(&[])) && names(&["--all"]).contains(&"simulation"));
+        assert_eq!(names(&["--all", "demo", "tidy"]), ["tidy", "demo"]);
+        assert!(select(&["--al"]).is_err());
     }
-    println!("{:<12} {:>7.1} s", "all", took.as_secs_f64());
-    total.failures.iter().for_each(|failure| println!("failed: {failure}"));
-    println!("{} passed, {} failed", total.passed, total.failed());
 }

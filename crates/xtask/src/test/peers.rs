@@ -6,10 +6,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 
-use super::sections::in_target;
 use super::{conda, sdks};
 use crate::process::{Program, cargo};
-use crate::repository::{root, target};
+use crate::repository::{in_target, root, target};
 
 pub(super) const SCRIPTS: &str = "crates/outlast/examples/bench/python";
 const RESTATE: &str = "crates/outlast/examples/bench/restate";
@@ -21,8 +20,7 @@ pub(crate) fn python() -> Result<PathBuf> {
 }
 
 pub(crate) fn restate() -> Result<PathBuf> {
-    let npm = in_target("peers/restate")?;
-    sdks::node_packages(&sdks::node(&sdks::python()?)?, &npm, RESTATE)?;
+    let npm = sdks::node_packages("peers/restate", RESTATE)?;
     let cpu = if cfg!(target_arch = "aarch64") { "arm64" } else { "x64" };
     let server = npm.join(format!("node_modules/@restatedev/restate-server-linux-{cpu}/bin/restate-server"));
     ensure!(server.exists(), "npm installed no Restate for this platform; remove {} to retry", npm.display());

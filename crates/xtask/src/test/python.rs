@@ -2,11 +2,10 @@
 
 use anyhow::{Context, Result};
 
-use super::sections::in_target;
 use super::tally::Tally;
 use super::{peers, sdks};
 use crate::process::program;
-use crate::repository::{files, root};
+use crate::repository::{files, in_target, root};
 
 pub(super) fn lint(tally: &mut Tally) -> Result<()> {
     let config = std::fs::read_to_string(root().join("ruff.toml")).context("read ruff.toml")?;

@@ -1,107 +1,76 @@
-//! The sections of `cargo xtask test`, cheapest first.
-//!
-//! All sections share one build of the `ci` profile. It contains the seeded bugs, switched off, and is not meant for
-//! production.
+//! The sections of `cargo xtask test`, in the order in which they run.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::tally::Tally;
-use super::{alerts, deploy, javascript, namespaces, peers, python, sdks};
-use crate::process::{cargo, program};
-use crate::repository::target;
+use super::tools::Tool::{self, *};
+use super::{LIMIT, alerts, blackbox, build, deploy, javascript, namespaces, peers, python};
+use crate::process::{Program, cargo, program};
 use crate::tidy;
 
-/// A part of the whole, with its name for the command line.
 pub(super) struct Section {
+    /// Selects it on the command line.
     pub(super) name: &'static str,
     pub(super) about: &'static str,
+    /// The tools that some of its tests need.
+    pub(super) tools: &'static [Tool],
     pub(super) run: Run,
 }
 
 /// What a section does.
 pub(super) enum Run {
-    /// Runs in the foreground, while the simulator uses idle CPU time.
-    InTurn(fn(&mut Tally) -> Result<()>),
-    /// Waits for the background simulation.
+    /// Checks the sources.
+    Lint(fn(&mut Tally) -> Result<()>),
+    /// Needs the shared build.
+    Test(fn(&mut Tally) -> Result<()>),
+    /// Waits for the simulator, which uses idle CPU time from the end of the build on.
     Simulation,
 }
 
-const TIDY: Section = Section { name: "tidy", about: "source rules", run: Run::InTurn(tidy_rules) };
-const FORMAT: Section = Section { name: "format", about: "rustfmt", run: Run::InTurn(format) };
-const PYTHON: Section = Section { name: "python", about: "ruff and mypy", run: Run::InTurn(python::lint) };
-const JAVASCRIPT: Section =
-    Section { name: "javascript", about: "eslint and tsc", run: Run::InTurn(javascript::lint) };
-const CLIPPY: Section =
-    Section { name: "clippy", about: "Clippy, with warnings denied", run: Run::InTurn(clippy) };
+const fn section(name: &'static str, about: &'static str, tools: &'static [Tool], run: Run) -> Section {
+    Section { name, about, tools, run }
+}
 
-/// The sections of `--quick`. None needs the `ci` build.
-pub(super) const QUICK: &[Section] = &[
-    TIDY,
-    FORMAT,
-    PYTHON,
-    JAVASCRIPT,
-    CLIPPY,
-    Section { name: "unit", about: "unit tests without the cluster suites", run: Run::InTurn(quick_unit) },
+/// The default sections, which need only Rust and a C compiler.
+pub(super) const BASIC: &[Section] = &[
+    section("unit", "unit and integration tests, and a few seeds of each simulation", &[], Run::Test(unit)),
+    section("binary", "released formats, a cluster, backup and restore", &[], Run::Test(blackbox::basic)),
 ];
 
-pub(super) const SECTIONS: &[Section] = &[
-    TIDY,
-    FORMAT,
-    PYTHON,
-    JAVASCRIPT,
-    Section { name: "tools", about: "installs SDKs, emulators and a browser", run: Run::InTurn(tools) },
-    Section { name: "build", about: "the server, simulator and samples", run: Run::InTurn(build) },
-    CLIPPY,
-    Section { name: "unit", about: "unit, integration and documentation tests", run: Run::InTurn(unit) },
-    Section {
-        name: "alerts",
-        about: "Prometheus reads the alert rules, and they fire",
-        run: Run::InTurn(alerts::run),
-    },
-    Section {
-        name: "deploy",
-        about: "the Helm chart and the dashboards' queries",
-        run: Run::InTurn(deploy::run),
-    },
-    Section {
-        name: "demo",
-        about: "orders through lost nodes and a lost region, a verdict",
-        run: Run::InTurn(demo),
-    },
-    Section {
-        name: "blackbox",
-        about: "the published SDKs against the real server",
-        run: Run::InTurn(black_box),
-    },
-    Section {
-        name: "counts",
-        about: "benchmarks whose commits and bytes do not depend on the machine's pace",
-        run: Run::InTurn(counts),
-    },
-    Section {
-        name: "namespaces",
-        about: "nodes on hosts with networks and clocks of their own",
-        run: Run::InTurn(namespaces),
-    },
-    Section {
-        name: "simulation",
-        about: "fixed seeds, past failures and every seeded bug",
-        run: Run::Simulation,
-    },
+/// The sections that `--all` adds.
+pub(super) const EXTENDED: &[Section] = &[
+    section("tidy", "source rules", &[], Run::Lint(tidy_rules)),
+    section("format", "rustfmt", &[Rustfmt], Run::Lint(format)),
+    section("clippy", "Clippy, with warnings denied", &[Clippy], Run::Lint(clippy)),
+    section("python", "ruff and mypy", &[Python], Run::Lint(python::lint)),
+    section("javascript", "eslint and tsc", &[Python], Run::Lint(javascript::lint)),
+    section("alerts", "the Prometheus alert rules", &[Promtool], Run::Lint(alerts::run)),
+    section("deploy", "the Helm chart and the dashboards", &[Helm, Promtool], Run::Lint(deploy::run)),
+    section("doc", "the examples in Rust documentation", &[], Run::Test(doc)),
+    section("demo", "the demo with nine nodes and with one", &[], Run::Test(demo)),
+    section(
+        "blackbox",
+        "published SDKs, the browser, object stores and the other black-box tests",
+        &[Python, Java, Go, Chromium, Helm],
+        Run::Test(blackbox::rest),
+    ),
+    section("counts", "benchmarks that count commits and bytes", &[], Run::Test(counts)),
+    section(
+        "namespaces",
+        "nodes with their own networks and clocks",
+        &[Python, Namespaces, Faketime, Strace],
+        Run::Test(namespaces::run),
+    ),
+    section("simulation", "all seeds, past failures and every seeded bug", &[], Run::Simulation),
 ];
 
-/// A section that hangs is ended after this, far over what it needs on two busy cores.
-pub(super) const LIMIT: Duration = Duration::from_secs(45 * 60);
-/// The arguments of every build. With other packages or features, cargo would compile the dependencies again.
-pub(super) const TESTED: &[&str] = &[
-    "--profile=ci",
-    "--workspace",
-    "--features=outlast-sim/mutants",
-    r#"--config=build.rustc-workspace-wrapper="crates/xtask/rustc.sh""#,
-];
+fn unit(tally: &mut Tally) -> Result<()> {
+    tally.harness(build::workspace("test").args(&["--tests", "--no-fail-fast"]), LIMIT)
+}
+
+fn doc(tally: &mut Tally) -> Result<()> {
+    tally.harness(build::workspace("test").args(&["--doc", "--no-fail-fast"]), LIMIT)
+}
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
     let (held, broken) = tidy::check()?;
@@ -111,78 +80,36 @@ fn tidy_rules(tally: &mut Tally) -> Result<()> {
 }
 
 fn format(tally: &mut Tally) -> Result<()> {
+    Rustfmt.find()?;
     tally.check("format", cargo(&["fmt", "--all", "--check"]).succeed());
     tally.check("format of the Restate handler", peers::handler_cargo("fmt").args(&["--check"]).succeed());
     Ok(())
 }
 
 fn clippy(tally: &mut Tally) -> Result<()> {
-    // The black-box tests are not among all targets, since `cargo test` leaves them out.
-    for targets in [&["--workspace", "--all-targets"][..], &["--workspace", "--test", "it"]] {
-        let run = cargo(&["clippy", "--profile=ci"]).args(targets).args(&["--", "-D", "warnings"]);
-        tally.check(&format!("clippy {}", targets.join(" ")), run.succeed());
+    Clippy.find()?;
+    // `--all-targets` leaves out the black-box tests.
+    for targets in ["--all-targets", "--test=it"] {
+        let run = cargo(&["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]);
+        tally.check(&format!("clippy {targets}"), run.succeed());
     }
     // Last, because it reuses dependencies that were checked above.
-    let handler = peers::handler_cargo("clippy").args(&["--profile=ci", "--all-features", "--locked"]);
+    let handler = peers::handler_cargo("clippy").args(&["--all-features", "--locked"]);
     tally.check("clippy of the Restate handler", handler.args(&["--", "-D", "warnings"]).succeed());
     Ok(())
 }
 
-fn unit(tally: &mut Tally) -> Result<()> {
-    tally.harness(cargo(&["test", "--no-fail-fast"]).args(TESTED), LIMIT)
-}
-
-fn quick_unit(tally: &mut Tally) -> Result<()> {
-    let tests = cargo(&["test", "--lib", "--bins", "--workspace", "--features=outlast-sim/mutants"]);
-    tally.harness(tests.args(&["--", "--skip=node::cluster::tests::", "--skip=node_tests::"]), LIMIT)
-}
-
-/// The sections that use them would install them too, but here the downloads overlap the background build.
-fn tools(tally: &mut Tally) -> Result<()> {
-    let sdks = sdks::install()?;
-    tally.check("object stores", sdks::install_stores(&sdks).map(drop));
-    tally.check("Helm", deploy::helm().map(drop));
-    tally.check("Chromium", sdks::chromium().map(drop));
-    Ok(())
-}
-
-fn build(tally: &mut Tally) -> Result<()> {
-    tally.check("build", built("outlast").map(drop));
-    Ok(())
-}
-
-/// Builds all programs if need be, and returns the path of one, or of the `examples` directory.
-pub(super) fn built(name: &str) -> Result<PathBuf> {
-    let build = cargo(&["build", "--bins", "--examples", "--test", "it"]).args(TESTED);
-    build.succeed().with_context(|| format!("build {name}"))?;
-    in_target(&format!("ci/{name}"))
-}
-
 fn demo(tally: &mut Tally) -> Result<()> {
-    let server = built("outlast")?;
     for nodes in ["9", "1"] {
-        let run = program(&server).args(&["demo", "--once", "--nodes", nodes]);
+        let run = program(build::binary("outlast")?).args(&["demo", "--once", "--nodes", nodes]);
         tally.check(&format!("demo --once --nodes {nodes}"), finished(run));
     }
     Ok(())
 }
 
-fn black_box(tally: &mut Tally) -> Result<()> {
-    let server = built("outlast")?;
-    let examples = built("examples")?;
-    let sdks = sdks::install()?;
-    let tests = ["--test-threads", "4", "--skip", "namespaces::", "--skip", "upgrade::"];
-    let run = sdks::black_box(&sdks, &server, (&[], &tests))
-        .env("OUTLAST_STORES", sdks::install_stores(&sdks)?)
-        .env("OUTLAST_BROWSER", sdks::install_browser_tools(&sdks.node)?)
-        .env("OUTLAST_HELM", deploy::helm()?)
-        .env("OUTLAST_CHROMIUM", sdks::chromium()?);
-    tally.harness(run.env("OUTLAST_EXAMPLES", examples), LIMIT)
-}
-
-/// The other benchmarks count what has come together in time, or take minutes: `cargo xtask bench` runs those.
+/// The counts of the other benchmarks depend on timing, or take minutes: `cargo xtask bench` runs those.
 fn counts(tally: &mut Tally) -> Result<()> {
-    let (server, bench) = (built("outlast")?, built("examples")?.join("bench"));
+    let (server, bench) = (build::binary("outlast")?, build::examples()?.join("bench"));
     for name in ["event", "payloads", "long"] {
         let run = program(&bench).args(&[name]).env("OUTLAST_BIN", &server);
         tally.check(&format!("bench {name}"), finished(run));
@@ -190,26 +117,9 @@ fn counts(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-fn namespaces(tally: &mut Tally) -> Result<()> {
-    namespaces::run(tally, &built("outlast")?)
-}
-
-/// Shows how long task hubs stand still when they change their site.
-pub(crate) fn measure_sites() -> Result<()> {
-    cargo(&["build", "--release", "--package", "outlast"]).succeed()?;
-    let sdks = sdks::install()?;
-    let tests = ["--nocapture", "how_long_work_stands_still"];
-    sdks::black_box(&sdks, &in_target("release/outlast")?, (&[], &tests)).succeed()
-}
-
 /// Runs a program with its output shown, under the common limit.
-fn finished(run: crate::process::Program) -> Result<()> {
+fn finished(run: Program) -> Result<()> {
     let status = run.lines(LIMIT, |line| println!("{line}"))?;
     anyhow::ensure!(status.success(), "ended with {status}");
     Ok(())
-}
-
-/// Absolute, because programs are run at other places too.
-pub(super) fn in_target(path: &str) -> Result<PathBuf> {
-    std::path::absolute(target().join(path)).context("find the target directory")
 }

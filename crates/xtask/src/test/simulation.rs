@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::sections::built;
+use super::build;
 use super::tally::Tally;
 use crate::process::program;
 
@@ -43,11 +43,11 @@ enum Progress {
     Done,
 }
 
-/// Builds it and lets it run, both beside the caller: its crates are built one after the other, which leaves cores idle.
+/// Starts all parts in the background.
 pub(super) fn begin() -> Running {
     let (progress, told) = sync_channel(BUFFERED_LINES_MAX);
     std::thread::spawn(move || {
-        match built("sim") {
+        match build::binary("sim") {
             Ok(sim) => all_parts(&sim, &progress),
             Err(error) => drop(progress.send(Progress::Check("simulation".to_owned(), Err(error)))),
         }

@@ -4,9 +4,11 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::Result;
 
+use super::tools::Missing;
 use crate::process::Program;
 
 /// Of what a failed test has said, so many lines of the beginning and of the end are shown again.
@@ -19,7 +21,11 @@ pub(super) struct Tally {
     pub(super) passed: u64,
     /// One line for each failure.
     pub(super) failures: Vec<String>,
-    /// What failed tests have said.
+    /// One line for each test that lacked a tool.
+    pub(super) skipped: Vec<String>,
+    /// Whether a test that lacks a tool fails instead.
+    pub(super) requires_tools: bool,
+    /// The output of failed tests.
     pub(super) reasons: Vec<Reason>,
 }
 
@@ -72,22 +78,57 @@ impl Tally {
         u64::try_from(self.failures.len()).expect("a count of lines in memory")
     }
 
-    /// Passed or failed as one check.
+    fn skip(&mut self, name: &str, missing: Missing) {
+        if self.requires_tools {
+            return self.fail(format!("{name}: {missing}"));
+        }
+        println!("test {name} ... skipped, {missing}");
+        self.skipped.push(format!("{name}: {missing}"));
+    }
+
+    /// Counts one check.
     pub(super) fn check(&mut self, name: &str, outcome: Result<()>) {
-        match outcome {
+        match outcome.map_err(anyhow::Error::downcast) {
             Ok(()) => self.pass(),
-            Err(error) => self.fail(format!("{name}: {error:#}")),
+            Err(Ok(missing)) => self.skip(name, missing),
+            Err(Err(error)) => self.fail(format!("{name}: {error:#}")),
         }
     }
 
     /// Runs a program that tests with cargo's harness, shows its output and counts its tests.
-    pub(super) fn harness(&mut self, program: Program, limit: std::time::Duration) -> Result<()> {
-        let before = self.failed();
+    pub(super) fn harness(&mut self, program: Program, limit: Duration) -> Result<()> {
+        self.harness_with_skips(program, limit, &|_| None)
+    }
+
+    /// Like [`Self::harness`], for one test executable. `lacks` names the missing tool that made a test fail, if one did.
+    pub(super) fn harness_with_skips(
+        &mut self,
+        program: Program,
+        limit: Duration,
+        lacks: &dyn Fn(&str) -> Option<Missing>,
+    ) -> Result<()> {
+        let (passed, failed) = (self.passed, self.failed());
+        let (mut skips, mut is_hidden, mut is_excused) = (0, false, false);
         let status = program.lines(limit, |line| {
-            println!("{line}");
-            self.line(line);
+            if let Some((name, missing)) = failed_test(line).and_then(|name| Some((name, lacks(name)?))) {
+                skips += 1;
+                return self.skip(name, missing);
+            }
+            // The harness reports skipped tests as failed, so their output and its summary are left out.
+            is_hidden = match output_heading(line) {
+                Some(name) => lacks(name).is_some(),
+                None => is_hidden || (skips > 0 && line == "failures:"),
+            };
+            let is_summary = line.starts_with("test result: ");
+            is_excused |= skips > 0 && is_summary && line.contains(&format!("; {skips} failed;"));
+            if !is_hidden {
+                println!("{line}");
+            }
+            if !is_hidden || is_summary || line == "failures:" {
+                self.line(line);
+            }
         })?;
-        if !status.success() && self.failed() == before {
+        if !is_excused && self.failed() == failed && (!status.success() || self.passed == passed) {
             self.fail(format!("ended with {status} before its tests were counted"));
         }
         Ok(())
@@ -97,12 +138,13 @@ impl Tally {
     pub(super) fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failures.extend(other.failures);
+        self.skipped.extend(other.skipped);
         self.reasons.extend(other.reasons);
     }
 
     /// Counts `test result: ok. 3 passed; …` and `test name ... FAILED`, and keeps what follows `---- name stdout ----`.
     fn line(&mut self, line: &str) {
-        if line.starts_with("---- ") && line.ends_with(" stdout ----") {
+        if output_heading(line).is_some() {
             self.reasons.push(Reason::default());
         }
         if let Some(reason) = self.reasons.last_mut() {
@@ -112,18 +154,23 @@ impl Tally {
             let passed =
                 counts.split(". ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
             self.passed += passed.unwrap_or(0);
-        } else if let Some(name) =
-            line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
-        {
+        } else if let Some(name) = failed_test(line) {
             self.failures.push(name.to_owned());
         }
     }
 }
 
+fn failed_test(line: &str) -> Option<&str> {
+    line.strip_prefix("test ")?.strip_suffix(" ... FAILED")
+}
+
+/// The test whose captured output follows this line.
+fn output_heading(line: &str) -> Option<&str> {
+    line.strip_prefix("---- ")?.strip_suffix(" stdout ----")
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::process::program;
 
@@ -154,8 +201,30 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_dies_is_a_failure() {
+    fn a_program_that_dies_or_runs_no_test_is_a_failure() {
         assert_eq!(counted("exit 101").failed(), 1);
-        assert_eq!(counted("exit 0").failed(), 0);
+        assert_eq!(counted("exit 0").failed(), 1);
+        assert_eq!(counted("echo 'test result: ok. 1 passed; 0 failed;'").failed(), 0);
+    }
+
+    #[test]
+    fn a_missing_tool_skips_only_its_own_tests_and_fails_them_in_ci() {
+        let counts = |requires_tools, rest: &str| {
+            let mut tally = Tally { requires_tools, ..Tally::default() };
+            let script = format!("echo 'test chart ... FAILED\n{rest}'; exit 101");
+            let lacks = |name: &str| (name == "chart").then_some(Missing(crate::test::Tool::Helm));
+            tally
+                .harness_with_skips(program("sh").args(&["-c", &script]), Duration::from_secs(60), &lacks)
+                .unwrap();
+            (tally.passed, tally.failed(), tally.skipped.len())
+        };
+        let summary = "failures:\ntest result: FAILED. 4 passed; 1 failed;";
+        assert_eq!(counts(false, summary), (4, 0, 1));
+        assert_eq!(counts(true, summary), (4, 1, 0));
+        assert_eq!(
+            counts(false, "test other ... FAILED\ntest result: FAILED. 3 passed; 2 failed;"),
+            (3, 1, 1)
+        );
+        assert_eq!(counts(false, "the executable crashed"), (0, 1, 1));
     }
 }

@@ -33,8 +33,7 @@ struct Repository {
 }
 
 impl Repository {
-    fn load() -> Result<Self> {
-        let files = repository::files()?;
+    fn read(files: Vec<String>) -> Result<Self> {
         let mut texts = BTreeMap::new();
         for path in &files {
             let bytes =
@@ -43,13 +42,16 @@ impl Repository {
                 texts.insert(path.clone(), text);
             }
         }
+        Ok(Self { files, texts, metadata: serde_json::Value::Null })
+    }
+
+    fn load() -> Result<Self> {
         let platform = "x86_64-unknown-linux-gnu";
         let metadata =
             cargo(&["metadata", "--format-version=1", "--locked", "--filter-platform", platform]).output()?;
         Ok(Self {
-            files,
-            texts,
             metadata: serde_json::from_str(&metadata).context("parse cargo's metadata")?,
+            ..Self::read(repository::files()?)?
         })
     }
 
@@ -129,9 +131,12 @@ pub(crate) fn check() -> Result<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    /// The other rules need the whole checkout, and run in the `tidy` section.
     #[test]
-    fn this_repository_is_tidy() {
-        let (held, broken) = super::check().unwrap();
-        assert!(held > 0 && broken == 0, "see above");
+    fn the_sdk_keeps_its_released_api() {
+        let repository = Repository::read(repository::walk("crates/").unwrap()).unwrap();
+        assert_eq!(sdk_api::check(&repository), [""; 0]);
     }
 }

@@ -16,11 +16,14 @@ const SOURCES: &str = "crates/outlast-sdk/src/";
 const RELEASED: &str = "crates/outlast/tests/released/sdk-api.txt";
 
 pub(super) fn check(repository: &Repository) -> Vec<String> {
-    let Some(released) = repository.texts.get(RELEASED) else {
+    if !repository.texts.contains_key(RELEASED) {
         return vec![format!("{RELEASED} is missing")];
-    };
+    }
     let current = declarations(repository);
-    let missing = released.lines().filter(|line| !current.declares(line));
+    // Each later release has a record of the same name in its own folder.
+    let released: BTreeSet<&str> =
+        repository.ending("/sdk-api.txt").flat_map(|(_, text)| text.lines()).collect();
+    let missing = released.into_iter().filter(|line| !current.declares(line));
     missing.map(|line| format!("`{line}` was released: keep it, deprecated if necessary")).collect()
 }
 

@@ -43,9 +43,9 @@ impl Bug {
     }
 
     fn switch_on(self) {
-        #[cfg(feature = "mutants")]
+        #[cfg(debug_assertions)]
         mutants::activate(self.0).unwrap();
-        #[cfg(not(feature = "mutants"))]
+        #[cfg(not(debug_assertions))]
         assert_eq!(self.0, None);
     }
 }

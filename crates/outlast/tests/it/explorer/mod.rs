@@ -14,6 +14,7 @@ use crate::server::outlast;
 fn browse(script: &str, setup: &Value) {
     let mut command = Command::new(given("OUTLAST_NODE"));
     command
+        .envs(["OUTLAST_CHROMIUM", "OUTLAST_BROWSER", "OUTLAST_NPM"].map(|name| (name, given(name))))
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script))
         .arg(setup.to_string());
     Program::start(&mut command).may_take(Duration::from_secs(1_200)).succeeded();

@@ -404,7 +404,7 @@ mod tests {
         assert!(!serving.lasts());
     }
 
-    #[cfg(feature = "mutants")]
+    #[cfg(debug_assertions)]
     #[test]
     fn a_lease_by_the_wall_clock_is_found() {
         mutants::set(Some("node-lease-by-the-wall-clock"));

@@ -216,7 +216,7 @@ fn what_is_queued_is_carried_out_once_and_in_order_whatever_happens() {
     (0..SEEDS).for_each(live);
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 #[test]
 fn the_seeded_bugs_of_the_queue_are_found() {
     use crate::partition::mutants;

@@ -316,7 +316,7 @@ fn a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over() {
     until(&mut replicas, |replicas| leader(replicas) == Some(others[1]));
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 #[test]
 fn the_seeded_bugs_of_hand_overs_and_forks_are_found() {
     let finds = |mutant, test: fn()| {

@@ -47,7 +47,7 @@ fn results_share_an_entry_only_when_every_node_knows_such_entries() {
     assert_eq!(entries_of_two_results(Agreed::not_yet()), 2);
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 #[test]
 fn the_seeded_bug_of_entries_that_older_nodes_do_not_know_is_found() {
     mutants::set(Some("joined-before-all-know-it"));

@@ -35,7 +35,7 @@ use super::mailbox::Mailbox;
 use super::messages::{
     Event, Outcome, Outputs, Perform, Query, QueryResult, Request, Settled, Ticket, Unavailable,
 };
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 use super::mutants;
 use super::replica::ReplicaHandle;
 use super::runner::handle::RunnerHandle;
@@ -548,7 +548,7 @@ fn what_was_decided_before_the_process_stood_still_does_not_leave_after_its_leas
     assert_eq!(solo.partition.leads(), None);
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(debug_assertions)]
 #[test]
 fn an_answer_that_leaves_because_it_was_decided_on_is_found() {
     mutants::set(Some("decided-before-it-stood-still"));
