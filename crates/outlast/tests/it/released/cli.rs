@@ -41,9 +41,10 @@ fn command_lines(command: &str, inherited: &[String]) -> BTreeSet<String> {
     let own = options.iter().filter(|option| !inherited.contains(option));
     let mut lines: BTreeSet<String> = own.map(|option| format!("{command} {option}")).collect();
     lines.insert(command.to_owned());
-    let subcommands = entries.iter().skip_while(|entry| *entry != "Commands:").skip(1);
-    for name in subcommands.map_while(|entry| entry.split_whitespace().next()).filter(|name| *name != "help")
-    {
+    // Subcommands stand under "Commands:" or under the headings of their groups, before the first option.
+    let subcommands = entries.iter().take_while(|entry| !entry.trim_start().starts_with('-'));
+    let names = subcommands.filter_map(|entry| entry.strip_prefix("  ")?.split(' ').next());
+    for name in names.filter(|name| name.starts_with(char::is_lowercase) && *name != "help") {
         lines.extend(command_lines(&format!("{command} {name}"), &options));
     }
     lines
@@ -78,6 +79,10 @@ fn released_commands_and_flags_are_accepted() {
         assert!(!is_accepted(&format!("outlast {unknown}")), "{unknown}");
     }
     let listed = command_lines("outlast", &[]);
+    assert!(
+        listed.contains("outlast cluster recover plan --data=VALUE"),
+        "the help was not understood: {listed:?}"
+    );
     let released = released("commands.txt", || listed.clone());
     assert_supported(&released, |line| listed.contains(line) || is_accepted(line));
 }

@@ -1,15 +1,21 @@
-//! Compatibility with the last release, whose interface and data directories are recorded in `tests/released`.
+//! Compatibility with every release. Their interfaces, data directories and backups are recorded in `tests/released`.
 //!
 //! Records are never edited. With `RECORD=1`, a test first writes its record if it is missing; do that only on a
-//! released commit. `cargo xtask tidy` checks the SDK's API.
+//! released commit. A test in `xtask` checks the SDK's API.
 
+#[cfg(target_os = "linux")]
+mod backup;
 mod cli;
 mod data;
+mod deployment;
 mod reference;
 mod workload;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+
+/// Where each release has its text records, newest first.
+const FOLDERS: [&str; 2] = ["edition-5/", ""];
 
 /// Returns the path of a record, after calling `write` if it is to be recorded.
 fn record(name: &str, write: impl FnOnce(&Path)) -> PathBuf {
@@ -20,14 +26,19 @@ fn record(name: &str, write: impl FnOnce(&Path)) -> PathBuf {
     path
 }
 
-/// The lines of a text record.
+/// The lines of a text record in all releases that have it.
 fn released(name: &str, current: impl FnOnce() -> BTreeSet<String>) -> Vec<String> {
-    let path = record(name, |path| {
+    let newest = record(&format!("{}{name}", FOLDERS[0]), |path| {
         std::fs::write(path, Vec::from_iter(current()).join("\n") + "\n").expect("the record is writable");
     });
-    let text = std::fs::read_to_string(path).expect("the record exists");
-    assert!(!text.trim().is_empty(), "{name} is empty");
-    text.lines().map(str::to_owned).collect()
+    let older = FOLDERS[1..].iter().map(|folder| record(&format!("{folder}{name}"), |_| ()));
+    let mut lines = BTreeSet::new();
+    for path in older.filter(|path| path.exists()).chain([newest]) {
+        let text = std::fs::read_to_string(path).expect("the record exists");
+        assert!(!text.trim().is_empty(), "{name} is empty");
+        lines.extend(text.lines().map(str::to_owned));
+    }
+    lines.into_iter().collect()
 }
 
 #[track_caller]

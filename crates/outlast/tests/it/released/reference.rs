@@ -1,4 +1,4 @@
-//! Released routes, JSON fields, metrics and error codes still exist.
+//! Released routes, JSON fields, metrics, error codes and chart values still exist.
 //!
 //! The tests read the generated files in `docs/reference`, which unit tests keep equal to the code.
 
@@ -98,4 +98,16 @@ fn released_error_codes_exist() {
         page.lines().filter(|line| line.starts_with('#')).flat_map(|heading| heading.split([' ', ':']));
     let codes = words.filter(|word| word.starts_with("OL-")).map(str::to_owned).collect();
     assert_contains_released("error-codes.txt", &codes);
+}
+
+#[test]
+fn released_chart_values_exist() {
+    let (values, mut path) = (reference("../../deploy/helm/outlast/values.yaml"), Vec::new());
+    let mut keys = BTreeSet::new();
+    for (key, _) in values.lines().filter_map(|line| line.split('#').next()?.split_once(':')) {
+        path.truncate((key.len() - key.trim_start().len()) / 2);
+        path.push(key.trim_start());
+        keys.insert(path.join("."));
+    }
+    assert_contains_released("chart-values.txt", &keys);
 }

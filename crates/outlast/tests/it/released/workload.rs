@@ -78,7 +78,8 @@ impl<'a> Workload<'a> {
         Self { server, client, _worker: worker, runtime }
     }
 
-    /// Creates a completed, a failed, a suspended and a running orchestration, an entity and a paused schedule.
+    /// Creates a completed, a failed, a suspended and a running orchestration, an entity, a paused schedule,
+    /// collection items and an activity limit. The records of cluster version 4 lack the last two.
     pub(super) fn write(&self, batch: &str) {
         for id in ["done", "suspended", "open"].map(|kind| format!("{batch}-{kind}")) {
             self.call(async |client| {
@@ -98,6 +99,9 @@ impl<'a> Workload<'a> {
         }
         self.run(&format!("schedule create {batch} --orchestration child --input \"tick\" --every 24h"));
         self.run(&format!("schedule pause {batch}"));
+        self.run(&format!("dictionary put {batch} bolts 40"));
+        self.run(&format!("queue enqueue {batch} 7"));
+        self.run(&format!("hub limit default --activity {batch} --max-concurrent 20"));
     }
 
     /// Commands whose output must be the same after an upgrade.
@@ -108,8 +112,11 @@ impl<'a> Workload<'a> {
             format!("instance show {batch}-done"),
             format!("entity show @counter@{batch}"),
             format!("schedule show {batch}"),
+            format!("dictionary list {batch}"),
+            format!("queue list {batch}"),
+            "hub limit default".to_owned(),
         ];
-        [histories, states].concat()
+        histories.into_iter().chain(states).collect()
     }
 
     /// Finishes the open orchestrations of a batch, checks that no entity call ran twice, and runs the schedule.
