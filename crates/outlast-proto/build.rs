@@ -1,6 +1,6 @@
 //! Compiles the protobuf files in `proto/` into Rust.
 //!
-//! No `protoc` is needed, and nothing generated is in the tree. Not here: what the messages mean.
+//! It needs no `protoc`, and generated code is not checked in.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("services.bin"), files.encode_to_vec())?;
     let builder = tonic_prost_build::configure().codec_path("crate::codec::Codec");
-    // A history has one of these at most, and each of its events would take twice the room for them.
+    // Boxed: a history has at most one of these, and inline they would double the size of every event.
     let large = ["executionStarted", "historyState", "executionRewound"];
     let large = large.map(|event| format!(".HistoryEvent.eventType.{event}"));
     large.iter().fold(builder, tonic_prost_build::Builder::boxed).compile_fds(files)?;

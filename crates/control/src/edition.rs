@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_away_or_older_is_waited_for() {
+    fn disconnected_or_older_node_blocks_the_raise() {
         let known = |reported: &[(u64, u32)]| {
             let reported = reported.iter().map(|(node, edition)| (NodeId(*node), *edition)).collect();
             known_by_all([1, 2, 3].map(NodeId).into_iter(), NodeId(1), &reported)

@@ -241,7 +241,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_new_hub_gets_nothing_on_silent_nodes_unless_it_needs_them_and_begins_without() {
+    fn new_hub_uses_unresponsive_nodes_only_if_needed_and_the_others_form_a_quorum() {
         let placed = |all: u64, silent: &[u64], min: Option<u32>| {
             let absence = placement::Absence { since: Duration::ZERO, replaced_at: None };
             let nodes = silent.iter().map(|id| (NodeId(*id), absence)).collect();
@@ -257,7 +257,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_new_hub_gets_nothing_on_a_full_disk_and_says_so_where_too_few_are_left() {
+    fn new_hub_avoids_full_disks_and_names_them_if_placement_fails() {
         let placed = |all: u64| {
             let absent = Absent { full: [NodeId(1), NodeId(2)].into(), ..Absent::default() };
             let layout = Layout { nodes: (1..=all).map(node).collect(), absent, ..Layout::default() };
@@ -269,7 +269,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn nodes_that_all_name_one_fault_domain_get_a_hub_only_where_somebody_says_so() {
+    fn single_fault_domain_requires_explicit_consent() {
         let layout = Layout { nodes: [3, 6, 9].map(node).into(), ..Layout::default() };
         let refused = layout.first_placements(1, &ReplicasWanted::default()).unwrap_err().to_string();
         assert!(refused.starts_with("3 of 3 nodes are in one zone, /eu/0,"), "{refused}");
@@ -278,7 +278,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_placement_is_found_in_whatever_order_hubs_were_asked_about() {
+    fn placement_lookup_is_independent_of_insertion_order() {
         let placement = |(hub, partition): (u8, u32)| PlacementView {
             hub: HubId(hub.into()),
             partition: PartitionId(partition),
@@ -308,14 +308,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_last_node_takes_new_hubs_whatever_its_number() {
+    fn only_remaining_node_takes_new_hubs_regardless_of_its_id() {
         let layout = Layout { nodes: vec![node(2)], ..Layout::default() };
         let placed = layout.first_placements(2, &ReplicasWanted::default()).unwrap();
         assert_eq!(placed.into_iter().map(|partition| partition.nodes).collect::<Vec<_>>(), [[2], [2]]);
     }
 
     #[test]
-    fn a_new_hub_is_beside_the_catalog_until_there_is_a_third_node() {
+    fn new_hub_is_colocated_with_the_catalog_until_a_third_node_joins() {
         let nodes: Vec<NodeView> = (1..=3).map(node).collect();
         let catalog = PlacementView {
             hub: CATALOG,

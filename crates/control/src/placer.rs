@@ -200,7 +200,7 @@ mod tests {
 
     const GROUP: (HubId, PartitionId) = (HubId(1), PartitionId(0));
 
-    /// Whether a group settles that is to have the replicas 1, 2 and 4, each on the node of its number.
+    /// Whether a group with the desired replicas 1, 2 and 4 has settled. Replica ids equal node ids.
     fn settles(voters: &[u64], learners: &[u64], lost: &[u64]) -> bool {
         let (layout, members) = group(voters, learners, lost);
         has_settled(&layout, GROUP, &members)
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_is_given_up_also_on_its_way_to_become_a_voter() {
+    fn corrupt_learner_can_be_evicted_while_awaiting_promotion() {
         let (layout, members) = group(&[1, 2, 3], &[4], &[]);
         assert!(can_evict(&layout, GROUP, &members, 4), "it never becomes one");
         assert!(!can_evict(&layout, GROUP, &members, 2), "the fourth is to become one first");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_to_a_silent_node_is_given_up_by_draining_that() {
+    fn draining_an_unresponsive_node_aborts_the_move_to_it() {
         let (mut layout, members) = group(&[1, 2, 3], &[4], &[]);
         layout.nodes = vec![NodeView { state: NodeState::Draining, ..node(4) }];
         assert!(!has_settled(&layout, GROUP, &members), "it gets there, and moves on then");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn moves_are_sought_again_when_something_has_changed_and_not_because_time_passes() {
+    fn moves_are_replanned_on_layout_changes_but_not_on_elapsed_time() {
         let (mut before, _) = group(&[1, 2, 4], &[], &[]);
         let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(10)) };
         before.absent.nodes.insert(NodeId(4), absence);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_only_replica_is_not_sent_back_to_where_the_one_before_it_leads() {
+    fn sole_replica_is_not_moved_back_to_where_its_predecessor_leads() {
         let (layout, _) = group(&[3], &[], &[]);
         let (hub, partition) = GROUP;
         let to = |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: Why::Leaves };
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_changes_again_when_it_has_its_members_or_one_of_them_is_lost() {
+    fn group_is_settled_once_it_has_its_members_or_one_is_lost() {
         assert!(settles(&[1, 2, 4], &[], &[]));
         assert!(!settles(&[1, 2, 3], &[4], &[]), "the fourth is on its way");
         assert!(!settles(&[1, 2, 3, 4], &[], &[]), "the third is to go");

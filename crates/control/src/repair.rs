@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn rot_that_nobody_has_met_takes_no_replica_that_its_partition_needs() {
+    fn scrubber_finding_does_not_evict_a_replica_that_its_partition_needs() {
         assert!(
             first_is_spare(&[1, 2, 3], &[4], &[1, 5]) && first_is_spare(&[1, 2, WITNESSES_FROM], &[], &[])
         );
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_works_is_given_up_only_while_its_leader_hears_the_others() {
+    fn working_replica_is_evicted_only_while_its_leader_reaches_the_others() {
         let layout = Layout { placements: vec![placed(&[1, 2, 3])], ..Layout::default() };
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let members = Membership::of_voters([1, 2, 3].map(ReplicaId));

@@ -56,8 +56,8 @@ pub(crate) fn with_digest(meta: &Bytes, digest: u64) -> Bytes {
     meta.encode_to_vec().into()
 }
 
-/// [`check`] of a row that was asked for by its key. An instance is about to be read again, mostly several times, and
-/// stays as the check has read it.
+/// [`check`] for a row loaded by key. An instance row stays decoded, because it is about to be read, usually several
+/// times.
 pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
     match key.room() {
         keys::INSTANCE => instance(&value).map(|row| Value::read_as(value, row)),
@@ -65,7 +65,7 @@ pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
     }
 }
 
-/// An error text where `value` is not what the table of `key` holds.
+/// Returns an error message if `value` is not a valid row of `key`'s table.
 pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
     match key.room() {
         keys::META => is::<MetaRow>(value),
@@ -106,7 +106,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         maintenance::MAINTENANCE => is::<maintenance::Maintenance>(value),
         maintenance::PARKED => is::<maintenance::ParkedRow>(value),
         keys::PAYLOAD => is::<PayloadRow>(value),
-        // The text itself.
+        // Raw payload bytes.
         keys::PAYLOAD_PART => Ok(()),
         keys::PAYLOAD_IDLE => is::<IdleRow>(value),
         catalog::META => is::<catalog::CatalogRow>(value),
@@ -164,7 +164,7 @@ pub(crate) fn instance(value: &Bytes) -> Result<InstanceRow, String> {
     Ok(row)
 }
 
-/// Golden rows are read without losing a field: a number that changed would show here.
+/// Golden rows must decode without losing a field, which detects changed field numbers.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_version_1_lose_nothing_when_they_are_read() {
+    fn version_1_rows_decode_without_loss() {
         let first = include_str!("../tests/formats/v1/rows.txt").lines();
         let later = include_str!("../tests/formats/v1/rows-entities.txt").lines();
         let payloads = include_str!("../tests/formats/v1/rows-payloads.txt").lines();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_row_are_refused_with_the_reason() {
+    fn invalid_rows_are_rejected_with_a_reason() {
         let key = Key::from_bytes(Bytes::from_static(&[keys::INSTANCE, b'a']));
         assert!(check(&key, &Bytes::new()).unwrap_err().contains("no status"));
         let key = Key::from_bytes(Bytes::from_static(&[0x7f]));

@@ -17,7 +17,7 @@ pub enum InvalidId {
     TooLong,
     /// More than [`limits::DERIVED_ID_BYTES_MAX`] bytes.
     DerivedTooLong,
-    /// A control character: ids are shown in terminals, logs and web pages. Or what begins a payload's reference.
+    /// Contains the payload reference marker, or a control character, which is unsafe in terminals, logs and web pages.
     ControlCharacter,
     /// It should name an entity and is not of the form `@name@key`.
     NoEntity,
@@ -121,12 +121,12 @@ impl fmt::Display for InstanceId {
 }
 
 /// The name of one entity: an instance id of the form `@name@key`, the name in lower case, as the
-/// SDKs write it. The key may hold anything and may be empty.
+/// SDKs write it. The key is arbitrary and may be empty.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntityId(InstanceId);
 
 impl EntityId {
-    /// Whether a text has the form of an entity's id; such ids are never orchestrations'.
+    /// Whether a string has the form of an entity id. Orchestrations never have such ids.
     pub fn is_meant(text: &str) -> bool {
         text.strip_prefix('@').is_some_and(|rest| rest.contains('@'))
     }
@@ -157,17 +157,17 @@ impl EntityId {
         self.0.as_str()
     }
 
-    /// The id among the instances of the hub: what places it in a partition.
+    /// The id as an instance id, which determines its partition.
     pub fn as_instance(&self) -> &InstanceId {
         &self.0
     }
 
-    /// What workers register it by.
+    /// The name under which workers register the entity.
     pub fn name(&self) -> &str {
         self.parts().0
     }
 
-    /// Which entity of that name.
+    /// Distinguishes entities with the same name.
     pub fn key(&self) -> &str {
         self.parts().1
     }
@@ -219,7 +219,7 @@ macro_rules! number {
 }
 
 number! {
-    /// The number the catalog gave a task hub; never reused. 0 is the catalog itself.
+    /// A task hub's id, allocated by the catalog and never reused. 0 is the catalog itself.
     HubId(u32)
 }
 number! {
@@ -227,13 +227,12 @@ number! {
     PartitionId(u32)
 }
 number! {
-    /// The number the catalog gave a node; never reused. The first node of a cluster is 1, also before
-    /// it has others.
+    /// A node's id, allocated by the catalog and never reused. The first node is 1, even before others join.
     NodeId(u64)
 }
 number! {
-    /// Which history of the world a partition's log belongs to. It rises when data was lost or
-    /// restored, so that messages and tokens of the old world are recognised.
+    /// The generation of a partition's log. It rises after data loss or a restore, so that messages and tokens from
+    /// before are recognised.
     Lineage(u64)
 }
 number! {
@@ -241,11 +240,11 @@ number! {
     LeaseEpoch(u64)
 }
 
-/// The identity of an entry in a partition's log: the consensus term it was proposed in and its
-/// index. Unique within a [`Lineage`], and ordered as the log is.
+/// Identifies an entry in a partition's log by Raft term and index. Unique within a [`Lineage`], and sorted in log
+/// order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
-    /// The consensus term of the leader that proposed the entry.
+    /// The Raft term of the leader that proposed the entry.
     pub term: u64,
     /// The entry's index in the log; the first entry has 1.
     pub index: u64,
@@ -257,15 +256,15 @@ impl fmt::Display for LogId {
     }
 }
 
-/// Who may write: rises across data loss, hand-over, failover and leader change. Together with a
-/// log index it is the fencing token that user code gets.
+/// Identifies the current writer. It rises with data loss, handover, failover and leader change. Together with a log
+/// index, it is the fencing token that user code gets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch {
     /// The data-loss number.
     pub lineage: Lineage,
     /// The app lease's epoch.
     pub lease: LeaseEpoch,
-    /// The consensus term of the leader.
+    /// The leader's Raft term.
     pub term: u64,
 }
 
@@ -280,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_keeps_its_partition_for_ever() {
+    fn the_partition_of_an_instance_id_never_changes() {
         let golden = [("a", 8), ("order-1", 8), ("注文-1", 8), ("order-1", 1), ("b", 1024)];
         let found: Vec<u32> =
             golden.iter().map(|(id, count)| InstanceId::trusted(id).partition(*count).0).collect();
@@ -290,7 +289,7 @@ mod tests {
     const GOLDEN_PARTITIONS: [u32; 5] = [3, 5, 5, 0, 720];
 
     #[test]
-    fn an_entitys_id_has_a_name_in_lower_case_and_any_key() {
+    fn an_entity_id_has_a_lower_case_name_and_any_key() {
         let id = EntityId::parse("@Counter@A@b").unwrap();
         assert_eq!((id.as_str(), id.name(), id.key()), ("@counter@A@b", "counter", "A@b"));
         assert_eq!(EntityId::parse("@counter@").unwrap().key(), "");

@@ -9,21 +9,21 @@ pub const EVENT_DROPPED_ON_CONTINUE_AS_NEW: &str = "event-dropped-on-continue-as
 pub const TIMER_COMPARE: &str = "timer-compare";
 /// A timer armed under an earlier leader fires twice.
 pub const DUPLICATE_TIMER_AFTER_FAILOVER: &str = "duplicate-timer-after-failover";
-/// A turn handed out by a former owner is accepted.
+/// A turn dispatched by a former owner is accepted.
 pub const TOKEN_WITHOUT_EPOCH: &str = "token-without-epoch";
-/// A turn that was handed out under an older lease is accepted.
+/// A turn dispatched under an older lease is accepted.
 pub const TURN_OF_AN_OLDER_LEASE: &str = "turn-of-an-older-lease";
 /// An activity's result is recorded although the task is closed.
 pub const ACTIVITY_RESULT_RECORDED_TWICE: &str = "activity-result-recorded-twice";
-/// A message that is sent again is received again.
+/// A resent message is applied twice.
 pub const DEDUP_CURSOR_NOT_STORED: &str = "dedup-cursor-not-stored";
-/// A message goes from the outbox before its receiver confirmed it.
+/// A message is deleted from the outbox before its receiver acknowledges it.
 pub const OUTBOX_DELETED_BEFORE_ACKNOWLEDGEMENT: &str = "outbox-deleted-before-acknowledgement";
-/// A client call that is sent again is done again.
+/// A retried client request is executed twice.
 pub const REQUEST_ID_IGNORED: &str = "request-id-ignored";
-/// A start that is sent again is refused, because of the instance that it made itself.
+/// A retried start is refused because of the instance that it created.
 pub const START_NOT_KNOWN_AGAIN: &str = "start-not-known-again";
-/// A subscription is taken to have all events once it has some.
+/// Acknowledging some feed events acknowledges all of them.
 pub const FEED_ACKNOWLEDGED_WHOLLY: &str = "feed-acknowledged-wholly";
 /// An undeliverable event is dropped instead of dead-lettered.
 pub const LETTER_FORGOTTEN: &str = "letter-forgotten";
@@ -39,13 +39,13 @@ pub const AGE_FROM_THE_START: &str = "age-from-the-start";
 /// Continue-as-new loses track of the execution's children.
 pub const EARLIER_CHILDREN_FORGOTTEN: &str = "earlier-children-forgotten";
 
-/// An entity batch's answer is applied although another was before.
+/// A second result for the same entity batch is applied.
 pub const BATCH_APPLIED_TWICE: &str = "batch-applied-twice";
-/// What a worker left undone of a batch goes behind what came later.
+/// Unprocessed operations of a batch are queued behind later ones.
 pub const MAILBOX_REORDERED: &str = "mailbox-reordered";
-/// An entity's answer reaches an execution that did not ask.
+/// An entity's reply reaches an execution that did not make the call.
 pub const REPLY_TO_OLD_EXECUTION: &str = "reply-to-old-execution";
-/// A lock is forgotten when another replica leads.
+/// A lock is lost on a leader change.
 pub const LOCK_LOST_ON_LEADER_CHANGE: &str = "lock-lost-on-leader-change";
 /// An orchestration ends and its locks stay.
 pub const LOCK_KEPT_AFTER_THE_END: &str = "lock-kept-after-the-end";
@@ -57,55 +57,55 @@ pub const CONFLICT_KEEPS_EARLIER_WRITES: &str = "conflict-keeps-earlier-writes";
 /// A dequeue removes the head even if the consumer read another item.
 pub const QUEUE_HEAD_UNCHECKED: &str = "queue-head-unchecked";
 
-/// A schedule is fired before its time where a clock runs ahead.
+/// A schedule fires early if a clock runs ahead.
 pub const SCHEDULE_FIRED_EARLY: &str = "schedule-fired-early";
-/// A tick counts again although it was run.
+/// A tick fires twice.
 pub const TICK_FIRED_AGAIN: &str = "tick-fired-again";
-/// A large payload goes when one of several references to it goes.
+/// A large payload is deleted when one of several references is dropped.
 pub const PAYLOAD_DROPPED_WHILE_REFERENCED: &str = "payload-dropped-while-referenced";
-/// A large payload stays forever.
+/// An unreferenced large payload is never deleted.
 pub const PAYLOAD_KEPT_AFTER_THE_LAST_REFERENCE: &str = "payload-kept-after-the-last-reference";
-/// An entry may name a large payload that is not here, or not wholly.
+/// An entry may reference a missing or incomplete large payload.
 pub const PAYLOAD_NAMED_BEFORE_ITS_PARTS: &str = "payload-named-before-its-parts";
-/// A replica has the number of the one whose place it takes.
+/// A replica reuses the id of the one that it replaces.
 pub const REPLICA_NUMBER_GIVEN_AGAIN: &str = "replica-number-given-again";
 /// Replicas are placed as if all nodes were in one fault domain.
 pub const DOMAINS_IGNORED: &str = "domains-ignored";
-/// The catalog has as many voters as there are nodes for, wherever those are.
+/// The catalog's voter count follows the node count and ignores the topology.
 pub const SEEDS_COUNTED_BY_NODES: &str = "seeds-counted-by-nodes";
-/// A move that was decided before a hub's policy changed brings a replica where none may be.
+/// A move planned before a policy change places a replica on a forbidden node.
 pub const PLACED_WHERE_IT_IS_BARRED: &str = "placed-where-it-is-barred";
 /// A stale health report replaces a newer one.
 pub const OVERTAKEN_REPORT_COUNTS: &str = "overtaken-report-counts";
-/// A replica is taken from a drained node without another in its place.
+/// A replica is removed from a draining node without a replacement.
 pub const DRAINED_WITHOUT_ANOTHER: &str = "drained-without-another";
 /// Nodes are replaced although half of them are unresponsive.
 pub const HALF_REPLACED: &str = "half-replaced";
 /// A replica is placed on an unresponsive node.
 pub const SILENT_CHOSEN: &str = "silent-chosen";
-/// A move that takes the place of another brings the same epoch.
+/// A lease move reuses the epoch of the move that it supersedes.
 pub const LEASE_EPOCH_GIVEN_AGAIN: &str = "lease-epoch-given-again";
 /// The grant of an earlier move completes the current one.
 pub const LEASE_GRANTED_BY_AN_OLDER_MOVE: &str = "lease-granted-by-an-older-move";
-/// A partition goes back to an epoch that is over.
+/// A partition accepts an older lease epoch.
 pub const LEASE_EPOCH_FALLS: &str = "lease-epoch-falls";
-/// A partition takes another owner for the epoch that it has.
+/// A partition accepts a different owner for its current epoch.
 pub const LEASE_OF_TWO_OWNERS: &str = "lease-of-two-owners";
-/// A partition takes another app for the epoch that it has.
+/// A partition accepts a different app for its current epoch.
 pub const LEASE_OF_TWO_APPS: &str = "lease-of-two-apps";
 /// A lease event is appended to the feed twice.
 pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
-/// Another program gets a singleton whose holder's time is not over.
+/// Another program acquires a singleton before it has expired.
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";
 /// An audit event's hash omits its predecessor.
 pub const DEED_WITHOUT_THE_ONE_BEFORE: &str = "deed-without-the-one-before";
-/// A change of the catalog that is sent again is done again.
+/// A retried catalog change is executed twice.
 pub const CHANGE_DONE_AGAIN: &str = "change-done-again";
 /// A node ignores clock drift relative to the seed nodes.
 pub const NODE_LEASE_WITHOUT_MARGIN: &str = "node-lease-without-margin";
 /// A node counts its lease from the reply instead of the request.
 pub const NODE_LEASE_FROM_THE_ANSWER: &str = "node-lease-from-the-answer";
-/// A node takes a lease and goes on with a history that is over.
+/// A node accepts a lease while it runs an ended lineage.
 pub const NODE_LEASE_BEFORE_ITS_NEWS: &str = "node-lease-before-its-news";
 /// A restarted seed node assumes that it has no outstanding grants.
 pub const SEED_FORGETS_WHAT_IT_GRANTED: &str = "seed-forgets-what-it-granted";

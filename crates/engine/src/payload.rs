@@ -12,7 +12,7 @@ use prost::Message;
 use crate::event::{visit_action, visit_event};
 use crate::partition::command::{Command, OperationActionKind};
 
-/// What begins a reference: a character that no text has a use for.
+/// The first character of a reference: a Unicode noncharacter.
 const MARK: &str = "\u{10FFFF}";
 const HASH_DIGITS: usize = 64;
 const LENGTH_DIGITS: usize = 8;
@@ -24,23 +24,23 @@ pub const REFERENCE_BYTES: usize = MARK.len() + HASH_DIGITS + LENGTH_DIGITS;
 pub struct PayloadHash(pub [u8; 32]);
 
 impl PayloadHash {
-    /// `None` where it has not 32 bytes.
+    /// `None` unless the slice has 32 bytes.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         <[u8; 32]>::try_from(bytes).ok().map(Self)
     }
 }
 
-/// What stands in place of a large payload.
+/// The placeholder for a large payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     /// The content hash.
     pub hash: PayloadHash,
-    /// How many bytes it has.
+    /// The payload's size.
     pub bytes: u32,
 }
 
 impl Reference {
-    /// As it stands in a text.
+    /// The reference's string form.
     pub fn to_text(self) -> String {
         let mut text = String::with_capacity(REFERENCE_BYTES);
         text.push_str(MARK);
@@ -52,7 +52,7 @@ impl Reference {
         text
     }
 
-    /// The reference that a text is; `None` for any other text.
+    /// Parses a string that is exactly one reference.
     pub fn parse(text: &str) -> Option<Self> {
         if text.len() == REFERENCE_BYTES { Self::at_start(text.as_bytes()) } else { None }
     }
@@ -77,7 +77,7 @@ fn digit(byte: u8) -> Option<u8> {
     }
 }
 
-/// Bytes looked at together: the compiler makes a few instructions of them.
+/// Bytes scanned per block, which compiles to a few instructions.
 const BLOCK_BYTES: usize = 32;
 
 /// Where a mark may begin, at `from` or later.
@@ -97,7 +97,7 @@ fn find_mark(bytes: &[u8], from: usize) -> Option<usize> {
     Some(skipped + within)
 }
 
-/// Every reference in stored bytes, in order; as often as it stands there.
+/// Every reference in stored bytes, in order, including duplicates.
 pub fn references(bytes: &[u8]) -> impl Iterator<Item = Reference> + '_ {
     let mut from = 0;
     std::iter::from_fn(move || {
@@ -120,19 +120,19 @@ pub fn has_reference(bytes: &[u8]) -> bool {
     references(bytes).next().is_some()
 }
 
-/// How many bytes these stored bytes have once their references are replaced by what they name.
+/// The size of stored bytes with their references resolved.
 pub fn whole_bytes(bytes: &[u8]) -> usize {
     let more = |reference: Reference| usize::try_from(reference.bytes).unwrap_or(usize::MAX);
     references(bytes).fold(bytes.len(), |sum, reference| sum.saturating_add(more(reference)))
 }
 
-/// How many bytes a text has, or what it names.
+/// The size of a string, or of the payload that it references.
 pub(crate) fn text_bytes(text: &str) -> u32 {
     let own = u32::try_from(text.len()).unwrap_or(u32::MAX);
     Reference::parse(text).map_or(own, |reference| reference.bytes)
 }
 
-/// A text to be put into a sentence for people, where a large one says nothing.
+/// A string for use in a message, with a large payload's content omitted.
 pub(crate) fn shown(text: &str) -> String {
     match Reference::parse(text) {
         Some(reference) => format!("a text of {} bytes", reference.bytes),
@@ -140,8 +140,8 @@ pub(crate) fn shown(text: &str) -> String {
     }
 }
 
-/// Alters what could be taken for a reference in a message whose texts are never stored out of
-/// line: users' code quotes anything there.
+/// Neutralises apparent references in a message whose strings are never stored out of line, since user code can quote
+/// anything there.
 pub fn without_references<M: Message + Default>(message: &mut M) {
     let mut bytes = message.encode_to_vec();
     if !has_reference(&bytes) {
@@ -152,7 +152,7 @@ pub fn without_references<M: Message + Default>(message: &mut M) {
     for at in marks {
         let is_reference = bytes.get(at..).and_then(Reference::at_start).is_some();
         if let (true, Some(last)) = (is_reference, bytes.get_mut(at + MARK.len() - 1)) {
-            // U+10FFFE: as useless a character, and as long.
+            // U+10FFFE is also a noncharacter, and has the same length.
             *last -= 1;
         }
     }
@@ -161,21 +161,20 @@ pub fn without_references<M: Message + Default>(message: &mut M) {
     }
 }
 
-/// Whether a text holds what begins a reference. No name may: in some later row or message the bytes behind it could
-/// complete one, and what names a payload that is not there is refused, each time that it is sent.
+/// Whether a string contains the reference marker. Names must not: the following bytes in a later row or message could
+/// complete a reference, and a reference to a missing payload is refused on every retry.
 #[inline]
 pub fn has_mark(text: &str) -> bool {
     // Searching a short text for a substring costs ten times as much as this test.
     !text.is_ascii() && text.contains(MARK)
 }
 
-/// Whether a text from outside is stored out of line: it is large, or it could be taken for a
-/// reference.
+/// Whether an external string is stored out of line, because it is large or could be mistaken for a reference.
 pub fn is_held_apart(text: &str, above_bytes: usize) -> bool {
     text.len() > above_bytes || has_mark(text)
 }
 
-/// Calls `visit` for each text of a command that may be large.
+/// Calls `visit` for each payload of a command that may be large.
 pub fn visit_texts(command: &mut Command, visit: &mut impl FnMut(&mut String)) {
     let mut sure = |text: &mut String| {
         visit(text);
@@ -216,7 +215,7 @@ fn visit_command<E>(
             }
             &mut command.state
         }
-        // What came from outside long ago, or never holds a text of a user.
+        // These carry no user payloads, or only ones that were ingested earlier.
         Command::Suspend(_)
         | Command::Resume(_)
         | Command::Purge(_)
@@ -261,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_is_read_as_it_was_written() {
+    fn a_reference_round_trips() {
         let text = reference(3 << 20).to_text();
         assert_eq!(text.len(), REFERENCE_BYTES);
         assert_eq!(Reference::parse(&text), Some(reference(3 << 20)));
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_found_wherever_they_stand() {
+    fn references_are_found_at_any_offset() {
         for before in 0..3 * BLOCK_BYTES {
             let mut bytes = vec![0xf4; before];
             bytes.extend_from_slice(reference(7).to_text().as_bytes());
@@ -285,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quoted_reference_is_none_any_more_and_all_else_stays() {
+    fn quoted_references_are_neutralised_and_other_bytes_are_kept() {
         let quoted = format!("no such order: {}!", reference(7).to_text());
         let mut failure = crate::event::FailureDetails::new("ValueError", quoted.clone());
         failure.stack_trace = Some("a \u{10FFFF} alone stays".to_owned());
@@ -299,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_could_be_taken_for_a_reference_is_held_apart() {
+    fn a_string_that_resembles_a_reference_is_stored_out_of_line() {
         assert!(is_held_apart(&reference(1).to_text(), 1_000));
         assert!(is_held_apart(&format!("in the middle {MARK} of it"), 1_000));
         assert!(!is_held_apart(&"x".repeat(1_000), 1_000));

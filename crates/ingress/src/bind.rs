@@ -11,16 +11,16 @@ use tokio::net::TcpListener;
 #[derive(Debug, thiserror::Error)]
 #[error("{code}: listen on {address} ({setting}): {why}; nothing was started")]
 pub struct BindError {
-    /// Its entry in the register of codes.
+    /// The stable error code.
     pub code: &'static Code,
     pub address: SocketAddr,
     /// The setting it comes from.
     pub setting: &'static str,
-    /// Who has it, or what the system says.
+    /// The process that holds the address, or the OS error.
     pub why: String,
 }
 
-/// Opens an address of a setting.
+/// Binds an address configured by `setting`.
 pub async fn bind(address: SocketAddr, setting: &'static str) -> Result<TcpListener, BindError> {
     TcpListener::bind(address).await.map_err(|error| {
         let taken = error.kind() == std::io::ErrorKind::AddrInUse;
@@ -34,7 +34,7 @@ pub async fn bind(address: SocketAddr, setting: &'static str) -> Result<TcpListe
     })
 }
 
-/// Opens an address if it is free; a taken one is a notice.
+/// Like [`bind`], but only logs a notice if the address is in use.
 pub async fn bind_if_free(address: SocketAddr, setting: &'static str) -> Option<TcpListener> {
     match bind(address, setting).await {
         Ok(listener) => Some(listener),
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_taken_address_is_told_with_its_setting_and_its_holder() {
+    async fn address_in_use_error_names_the_setting_and_the_process() {
         let first =
             bind("127.0.0.1:0".parse().expect("an address"), "http.listen").await.expect("a free port");
         let address = first.local_addr().expect("it is bound");

@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 pub(crate) struct CallThreads(Option<Runtime>);
 
 impl CallThreads {
-    /// One for each core that no runner has: more would only pass connections around.
+    /// One thread per core without a runner. More would only move connections between threads.
     pub(crate) fn of(node: &Node) -> Result<Self, StartError> {
         if node.is_one_of_several() {
             return Ok(Self(None));
@@ -31,7 +31,7 @@ impl CallThreads {
 
 impl Drop for CallThreads {
     fn drop(&mut self) {
-        // A task may not wait for threads.
+        // An async task must not block on joining threads.
         self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }

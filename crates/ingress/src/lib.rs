@@ -22,29 +22,28 @@ pub mod serve;
 mod suites;
 mod unread;
 
-/// A runtime to serve on, which goes on when the host gives it no more threads.
+/// Builds a runtime that keeps working when the OS refuses to create more threads.
 ///
-/// tokio panics where it cannot start a thread for work that blocks, unless it has one to wait for. So the first is
-/// started here, and none ends for being idle.
+/// tokio panics if it cannot start a blocking thread and has none to wait for. So the first is started here, and idle
+/// ones never exit.
 pub fn runtime(builder: &mut Builder) -> std::io::Result<Runtime> {
     let runtime = builder.enable_all().thread_keep_alive(Duration::MAX).build()?;
     drop(runtime.spawn_blocking(|| ()));
     Ok(runtime)
 }
 
-/// By what a repeat of a request is known: the caller's key, for this call and what it is about. The same key with
-/// anything else is another request.
+/// The id that deduplicates retries: the caller's key, scoped to the operation and its target.
 fn request_id(about: &str, key: &str) -> RequestId {
     let whole = format!("{about}\n{key}");
     RequestId::of_key(key, &blake3::hash(whole.as_bytes()).to_hex())
 }
 
-/// The start of another instance with what this one was begun with; its ids are the caller's to give.
+/// Builds a start with this instance's original parameters. The caller must set the ids.
 fn start_like(InstanceView { name, version, input, tags, .. }: InstanceView) -> StartOrchestration {
     StartOrchestration { name, version, input, tags, ..StartOrchestration::default() }
 }
 
-/// A reason is never held apart, so it must not pass for the reference to what is.
+/// Reasons are always stored inline, so they must not look like payload references.
 fn as_reason(mut text: String) -> String {
     engine::payload::without_references(&mut text);
     text

@@ -32,9 +32,9 @@ use tokio::task::JoinSet;
 use crate::bind::bind;
 use crate::serve::Error;
 
-/// How long a node that joins waits until the first one is in the catalog.
+/// How long a join waits for the founding node to be registered in the catalog.
 const FIRST_WAIT: Duration = Duration::from_secs(15);
-/// Bytes of an attempt to register.
+/// Length of the id of a registration attempt.
 const JOIN_BYTES: usize = 16;
 
 /// The identity and peer configuration of a cluster member.
@@ -42,7 +42,7 @@ const JOIN_BYTES: usize = 16;
 pub(crate) struct Membership {
     files: Files,
     kept: NodeRecord,
-    /// `peers.moved`. Not among what is kept: a number that is mistyped would pass for that of a node that is gone.
+    /// `peers.moved`. Not persisted, because a mistyped node id would be taken for that of a removed node.
     moved: BTreeMap<NodeId, String>,
     about: RegisterNode,
     gateway: Arc<Gateway>,
@@ -56,7 +56,7 @@ pub(crate) struct Membership {
     founds: bool,
 }
 
-/// What carries frames as soon as it is there: the node has to be there before.
+/// A transport that is set later, because the node must exist before its sessions.
 #[derive(Debug, Default)]
 struct Late(OnceLock<Arc<Sessions>>);
 
@@ -83,8 +83,8 @@ impl Carrier for Late {
 }
 
 impl Membership {
-    /// The cluster that the data directory is part of, if it is part of one. Listens for others from now
-    /// on, and lets them wait. An empty node with bootstrap settings first founds or joins its cluster.
+    /// Loads the data directory's cluster membership, if any, and binds the peer listener without accepting yet. An
+    /// empty node with bootstrap settings first founds or joins its cluster.
     pub(crate) async fn open(config: &Config, platform: &Platform) -> Result<Option<Self>, Error> {
         let bound = Box::pin(crate::bootstrap::run(config, platform)).await?;
         let files = Files::new(Arc::clone(&platform.disk), &config.node.data_dir);
@@ -130,22 +130,22 @@ impl Membership {
         }))
     }
 
-    /// Whether no other node has joined the cluster that this one began.
+    /// Whether this node founded the cluster and no other has joined.
     pub(crate) fn is_only_one(&self) -> bool {
         self.kept.node == NodeId(1) && self.kept.nodes.len() <= 1
     }
 
-    /// Where other nodes come in.
+    /// The address of the peer listener.
     pub(crate) fn listens(&self) -> Option<SocketAddr> {
         self.listens
     }
 
-    /// Which node this is, and how it speaks to others.
+    /// This node's identity and peer transport.
     pub(crate) fn place(&self) -> Place {
         Place { founds: self.founds, ..Place::of(Arc::clone(&self.gateway)) }
     }
 
-    /// The node is open: others are spoken to from now on, and the catalog is followed until `stop`.
+    /// Starts peer sessions once the node is open, and reconciles with the catalog until `stop`.
     pub(crate) async fn begin(
         &mut self,
         node: &Arc<Node>,
@@ -153,7 +153,7 @@ impl Membership {
         stop: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), Error> {
         if self.founds {
-            // What it founds is durable before anybody relies on it that it has run.
+            // The new cluster must be durable before the node is marked as having run.
             node.has_founded().await?;
         }
         self.files.has_run(&self.kept)?;
@@ -175,7 +175,7 @@ impl Membership {
             way: self.way.clone(),
             clock: Arc::clone(&clock),
         };
-        // Those who ask it for a new certificate have to believe it. What does not work now is tried again.
+        // Peers that request a certificate must be able to trust this node. A failure is retried later.
         if let Err(why) = renewing.sign_here() {
             tracing::warn!(code = why.code.id, %why, "failed to renew the node certificate");
         }
@@ -199,7 +199,7 @@ impl Membership {
             sessions.stop().await;
         }
         sessions.know(at_first.clone());
-        // Nobody has set it before: this is called once.
+        // Cannot fail, because this runs only once.
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
         let following = reconciler::run(Arc::clone(node), Some(self.about.clone()), stop);
@@ -219,7 +219,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Ends all sessions, after what was said has left.
+    /// Flushes pending frames and closes all sessions.
     pub(crate) async fn stop(&self) {
         if let Some(sessions) = self.late.0.get() {
             sessions.stop().await;
@@ -242,7 +242,7 @@ async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files:
     std::future::pending().await
 }
 
-/// Where the other nodes are at each moment; `at_first` until the catalog is heard.
+/// Tracks the peers' addresses. Uses `at_first` until the catalog has been read.
 fn where_others_are(
     node: &Node,
     at_first: BTreeMap<NodeId, String>,
@@ -257,7 +257,7 @@ fn where_others_are(
     }
 }
 
-/// Numbers are given in order and never twice: those up to the `last` that are missing are of nodes that are gone.
+/// The removed nodes. Ids are sequential and never reused, so these are the missing ones up to `last`.
 fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTreeSet<NodeId> {
     let highest = nodes.keys().next_back().map_or(0, |node| node.0).max(last);
     // Only an older release omits `last`. Otherwise a known node above it shows a rolled-back catalog, not a removal.
@@ -266,7 +266,7 @@ fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTree
     given.filter(|node| !nodes.contains_key(node) && *node != kept.node).collect()
 }
 
-/// Tells the sessions which nodes there are, and keeps that for the next start.
+/// Keeps the sessions' node list current, and persists it for the next start.
 async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, NodeRecord)) {
     let mut known = node.known();
     drop(node);
@@ -288,14 +288,14 @@ async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (File
             let (files, kept) = (files.clone(), kept.clone());
             let written = tokio::task::spawn_blocking(move || files.remember(&kept)).await;
             if let Ok(Err(why)) = written {
-                // The next start asks the nodes that it knew before.
+                // The next start uses the previous node list.
                 tracing::warn!(code = why.code.id, %why, "failed to persist peer addresses");
             }
         }
     }
 }
 
-/// Nodes that join get their number from the catalog, which writes that down.
+/// Admits joining nodes. The catalog assigns their ids and records the join.
 #[derive(Debug)]
 struct Admitting(Arc<Node>);
 
@@ -316,7 +316,7 @@ impl Admits for Admitting {
                             status` on a surviving node";
                 return Err(refused(text.to_owned()));
             }
-            // The first number is for the node that the cluster began with.
+            // The first id is reserved for the founding node.
             let mut known = self.0.known();
             let first = known.wait_for(|layout| !layout.nodes.is_empty());
             if !matches!(tokio::time::timeout(FIRST_WAIT, first).await, Ok(Ok(_))) {
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_came_and_went_unheard_is_gone() {
+    fn node_that_joined_and_left_unobserved_counts_as_removed() {
         let nodes: BTreeMap<_, _> = (1..=3).map(|node| (NodeId(node), "h:1".to_owned())).collect();
         let kept = NodeRecord {
             cluster: server::peers::identity::ClusterId([1; 16]),

@@ -190,14 +190,14 @@ mod tests {
         ready(Ok((vec![0; bytes].into(), ())))
     }
 
-    /// `None`: it waits for ever.
+    /// `None` if the response never gets budget.
     async fn answer(unread: &Arc<Unread>, bytes: usize) -> Option<Bytes> {
         let Ok((bytes, ())) = timeout(HOUR, unread.answer(|| made(bytes))).await.ok()?;
         Some(bytes)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_does_not_read_delays_only_his_own_large_answers() {
+    async fn non_reading_client_delays_only_its_own_large_responses() {
         let room = ResponseBudget::new(SHORT);
         let (slow, other) = (room.share(), room.share());
         let unread = answer(&slow, SHARE + 1).await.expect("it is alone");
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_does_not_read_is_closed_once_others_wait_for_the_room() {
+    async fn non_reading_client_is_disconnected_once_others_wait_for_budget() {
         let (room, mut connections) = (ResponseBudget::new(SHORT), JoinSet::new());
         for _ in 0..LISTENER_BYTES_MAX / SHARE {
             let unread = room.share();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_does_not_come_again_gives_its_room_back() {
+    async fn response_that_cannot_be_rebuilt_releases_its_budget() {
         let (unread, asked) = (ResponseBudget::new(SHORT).share(), AtomicU64::new(0));
         let first = answer(&unread, SHARE).await;
         let once = unread.answer(|| async {

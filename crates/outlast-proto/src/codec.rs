@@ -1,8 +1,7 @@
-//! How messages are read from and written to a stream.
+//! The protobuf codec for streams.
 //!
-//! A message is read from one piece of memory: the decoder asks for each few bytes in turn, and a slice
-//! answers several times faster than the connection's buffer. Not here: calls of one message, which
-//! client and server read from where they lie.
+//! A message is decoded from contiguous memory, because the decoder reads a few bytes at a time and a slice is several
+//! times faster than the connection's buffer. Client and server decode unary calls in place, without this codec.
 
 use std::marker::PhantomData;
 
@@ -12,7 +11,7 @@ use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
-/// Protobuf in both directions.
+/// Encodes `Out` and decodes `In` messages.
 #[derive(Debug, Clone)]
 pub struct Codec<Out, In>(PhantomData<(Out, In)>);
 
@@ -37,7 +36,7 @@ impl<Out: Message + 'static, In: Message + Default + 'static> tonic::codec::Code
     }
 }
 
-/// Reads messages.
+/// Decodes messages.
 #[derive(Debug, Clone)]
 pub struct Reader<In>(PhantomData<In>);
 

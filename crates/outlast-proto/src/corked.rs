@@ -1,7 +1,7 @@
-//! Lets all that a connection says in one round leave in one write.
+//! Coalesces a connection's output from one polling round (see `rounds`) into one write.
 //!
-//! HTTP/2 flushes after each message of more than 256 bytes, which is nearly each of ours: a system call here, and a
-//! wake-up at the other end. Not here: the rounds (`rounds`).
+//! HTTP/2 flushes after each message above 256 bytes, which is almost every message. Each flush costs a system call
+//! here and a wake-up at the peer.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,10 +11,10 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-/// As much as a frame and a TLS record have: what is larger is not copied.
+/// The size of a frame and of a TLS record. Larger writes are not copied.
 const HELD_BYTES_MAX: usize = 16 << 10;
 
-/// A stream that only [`Self::uncork`] and its shutdown flush. Clones are the same stream.
+/// A stream that is flushed only by [`Self::uncork`] and by shutdown. Clones share the stream.
 #[derive(Debug)]
 pub struct Corked<S>(Arc<Inner<S>>);
 
@@ -47,8 +47,8 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
         self.0.has_read.swap(false, Ordering::Relaxed)
     }
 
-    /// Sends what was written; to be called at the end of each round. Where the stream takes only a part, the task is
-    /// woken for the rest. An error is the stream's, which is of no use then.
+    /// Sends the buffered bytes; call it at the end of each round. After a partial write, the task is woken to send the
+    /// rest. An error comes from the stream, which is then unusable.
     pub fn uncork(&self, context: &mut Context<'_>) -> io::Result<()> {
         match self.stream().as_mut().poll_flush(context) {
             Poll::Ready(flushed) => flushed,
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_leaves_before_the_end_of_the_round_or_of_the_stream() {
+    async fn nothing_is_sent_before_uncork_or_shutdown() {
         let mut corked = Corked::new(Vec::new());
         corked.write_all(b"one ").await.unwrap();
         corked.flush().await.unwrap();
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_reader_brings_the_rounds_that_send_the_rest() {
+    async fn partial_write_wakes_the_task_to_send_the_rest() {
         let (near, mut far) = tokio::io::duplex(3);
         let mut corked = Corked::new(near);
         corked.write_all(b"more than three").await.unwrap();

@@ -1,9 +1,9 @@
-//! Connects to `HOST:PORT` while name servers are slow or gone, and while some of the name's machines are.
+//! Connects to `HOST:PORT` even if DNS servers, or some of the host's addresses, are slow or down.
 //!
-//! The system waits five seconds for a dead name server and minutes for a dead address, and begins with the same ones
-//! each time: under a limit of time it would never get through. So a lookup outlives who asked for it, its answer
-//! stands in for later ones (RFC 8767), and addresses are tried side by side (RFC 8305, 5).
-//! Not here: limits of time, and trying again.
+//! The OS waits five seconds for a dead DNS server and minutes for a dead address, and always tries the same ones
+//! first, so a connect with a timeout would never succeed. A lookup therefore outlives its caller, its result is cached
+//! as a fallback (RFC 8767), and addresses are tried concurrently (RFC 8305, 5). The caller handles timeouts and
+//! retries.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How long a lookup has before the last answer is tried too.
+/// How long to wait for a lookup before also trying the cached addresses.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
-/// How long an address has before the next is tried too.
+/// How long to wait for an address before also trying the next.
 const ADDRESS_WAIT: Duration = Duration::from_millis(200);
 
-/// Whom to connect to, and what is known of where that is. Clones share it.
+/// A host name and its cached addresses. Clones share the cache.
 #[derive(Debug, Clone)]
 pub struct Host {
     name: Arc<str>,
@@ -31,18 +31,20 @@ pub struct Host {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// What the last lookup has found that found anything.
+    /// The result of the last successful lookup.
     addresses: Vec<SocketAddr>,
-    /// What the last one has said that did not.
+    /// The error of the last failed lookup.
     failure: String,
-    /// Closed at the end of the last lookup. One at a time: each takes a thread, and cannot be called off.
+    /// Closed when the latest lookup ends. Only one runs at a time, because each occupies a thread and cannot be
+    /// cancelled.
     lookup: Option<watch::Receiver<()>>,
-    /// Where the last connection went. The next begins behind it: a process that hangs still takes connections.
+    /// The last address connected to. The next attempt starts after it, because a hung process still accepts
+    /// connections.
     reached: Option<SocketAddr>,
 }
 
 impl Host {
-    /// For `HOST:PORT`, with a name or an address. Nothing is looked up yet.
+    /// Takes `HOST:PORT`, with a name or an IP address. Does not resolve it yet.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.into(),
@@ -51,14 +53,14 @@ impl Host {
         }
     }
 
-    /// Looks it up unless that has succeeded before, for as long as the system takes. After this a limit on
-    /// [`Self::connect`] need not allow for name servers. The error is the system's, with the name.
+    /// Resolves the name, without a timeout, unless a lookup has already succeeded. A timeout on [`Self::connect`] then
+    /// need not allow for DNS. The error is the OS error with the name added.
     pub async fn find(&self) -> io::Result<()> {
         let is_known = !self.known().addresses.is_empty();
         if is_known { Ok(()) } else { self.look_up().await.map(drop) }
     }
 
-    /// A connection to the first of its addresses that takes one. Fails when all have, or where it has never had any.
+    /// Connects to the first address that accepts. Fails if all fail, or if the name has never resolved.
     pub async fn connect(&self) -> io::Result<TcpStream> {
         let mut lookup = pin!(self.look_up());
         let addresses = match timeout(LOOKUP_WAIT, &mut lookup).await {
@@ -75,7 +77,7 @@ impl Host {
         self.first_of(addresses).await
     }
 
-    /// Its addresses as they are now, or else as they were.
+    /// The current addresses, or else the cached ones.
     async fn look_up(&self) -> io::Result<Vec<SocketAddr>> {
         if let Ok(address) = self.name.parse() {
             return Ok(vec![address]);
@@ -88,7 +90,7 @@ impl Host {
         Ok(known.addresses.clone())
     }
 
-    /// The one that is under way, or a new one.
+    /// Joins the lookup in progress, or starts one.
     fn lookup(&self) -> watch::Receiver<()> {
         let mut known = self.known();
         if let Some(lookup) = known.lookup.as_ref().filter(|lookup| lookup.has_changed().is_ok()) {
@@ -141,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// A name of these tests is its addresses, each with a comma behind it.
+    /// A fake resolver: a name lists its addresses, each followed by a comma.
     fn spelled(name: &str) -> io::Result<Vec<SocketAddr>> {
         name.split_terminator(',').map(|address| address.parse().map_err(io::Error::other)).collect()
     }
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_lookup_is_made_once_and_its_answer_stands_in_for_the_next() {
+    async fn slow_lookup_runs_once_and_its_result_is_cached() {
         static ANSWERS: Barrier = Barrier::new(2);
         static ASKED: AtomicUsize = AtomicUsize::new(0);
         let resolve = |name: &str| {
@@ -179,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_has_moved_is_followed_and_one_that_is_not_found_is_where_it_was() {
+    async fn changed_address_is_followed_and_a_failed_lookup_uses_the_cache() {
         let (_listener, address) = listening().await;
         let lost = Host { resolve: spelled, ..Host::new("lost") };
         assert!(lost.find().await.unwrap_err().to_string().starts_with("lost has no address: "));
@@ -190,10 +192,10 @@ mod tests {
         assert_eq!(reached(&lost).await, address);
     }
 
-    /// Linux says nothing to those for whom a listener's queue has no room.
+    /// Linux ignores connection attempts while a listener's accept queue is full.
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn an_address_that_says_nothing_does_not_hide_the_next() {
+    async fn unresponsive_address_does_not_block_the_next() {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let (silent, _full) = (socket.local_addr().unwrap(), socket.listen(1).unwrap());
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn addresses_that_take_connections_take_turns() {
+    async fn connections_rotate_through_reachable_addresses() {
         let ((_first, first), (_second, second)) = (listening().await, listening().await);
         let host = Host { resolve: spelled, ..Host::new(&format!("127.0.0.1:1,{first},{second},")) };
         assert_eq!(

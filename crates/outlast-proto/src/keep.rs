@@ -1,8 +1,7 @@
-//! What a turn says of its past to a worker that keeps orchestrations' code between their turns.
+//! Sticky execution: tells a worker whether a turn carries its history or continues a cached execution.
 //!
-//! It stands in `OrchestratorRequest.properties`, the published protocol's room for such things, and only
-//! workers are told that have said `FromWorker.keeps`. Not here: when a server counts on a worker, and what
-//! that keeps.
+//! The directive is in `OrchestratorRequest.properties`, the published protocol's extension point. Only workers that
+//! set `FromWorker.keeps` receive it.
 //!
 //! A short history uses [`Keep::SHORT_FIELD`] instead, because the property costs about as much as its replay.
 
@@ -10,16 +9,16 @@ use prost_types::{Timestamp, Value, value};
 
 use crate::durable_task::OrchestratorRequest;
 
-/// Its name among the properties.
+/// The property's name.
 const NAME: &str = "outlast.keep";
 
-/// What becomes of the code, and what there was of it.
+/// The sticky execution directive of a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keep {
-    /// The whole past is there: keep the code for the next turn.
+    /// The full history is included. Cache the execution for the next turn.
     FromNow,
-    /// No past is there: the code goes on that was kept after the turn whose `OrchestratorStarted` has this
-    /// time. A worker that has no such code answers with `requiresHistory`.
+    /// The history is omitted. Continue the execution cached after the turn whose `OrchestratorStarted` has this time.
+    /// On a cache miss, the worker responds with `requiresHistory`.
     Since(Timestamp),
 }
 
@@ -29,7 +28,7 @@ impl Keep {
     /// The extension field of `OrchestratorRequest` that is sent to such a worker.
     pub const SHORT_FIELD: u32 = 1000;
 
-    /// The value of [`Self::SHORT_FIELD`]. [`Self::FromNow`] has a number of nanoseconds that no time has.
+    /// The value of [`Self::SHORT_FIELD`]. [`Self::FromNow`] is encoded as an invalid nanosecond count.
     pub fn into_short(self) -> Timestamp {
         match self {
             Self::FromNow => Timestamp { seconds: 0, nanos: i32::MAX },
@@ -42,7 +41,7 @@ impl Keep {
         if value == Self::FromNow.into_short() { Self::FromNow } else { Self::Since(value) }
     }
 
-    /// As the property of a request that has nothing else.
+    /// A request that contains only this directive.
     pub fn into_request(self) -> OrchestratorRequest {
         let kind = match self {
             Self::FromNow => value::Kind::BoolValue(true),
@@ -52,7 +51,7 @@ impl Keep {
         OrchestratorRequest { properties, ..OrchestratorRequest::default() }
     }
 
-    /// What a request says, if it does. A time that is none is that of no turn.
+    /// Reads a request's directive, if any. An invalid time matches no turn.
     pub fn of(request: &OrchestratorRequest) -> Option<Self> {
         match request.properties.get(NAME)?.kind.as_ref()? {
             value::Kind::StringValue(turn) => Some(Self::Since(turn.parse().unwrap_or_default())),
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_says_whether_code_is_kept_and_since_which_turn() {
+    fn sticky_directive_round_trips_through_a_request() {
         let turn = Timestamp { seconds: 1_700_000_000, nanos: 123_456_789 };
         for keep in [Keep::FromNow, Keep::Since(turn)] {
             assert_eq!(Keep::of(&keep.into_request()), Some(keep));

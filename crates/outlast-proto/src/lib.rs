@@ -1,9 +1,7 @@
-//! The wire contract of Outlast: what SDKs and servers say to each other, generated from `proto/`.
+//! The wire protocol between SDKs and Outlast servers, generated from `proto/`.
 //!
-//! [`durable_task`] is the Durable Task SDKs' own protocol, whose numbers are not ours to change;
-//! [`worker`] carries the same messages in lists.
-//! Not here: any meaning. What a message does is decided in the server; a field we do not know is
-//! ignored by the decoder.
+//! [`durable_task`] is the Durable Task SDKs' protocol, whose field numbers Outlast must not change. [`worker`] carries
+//! the same messages in batches. The server defines their semantics, and decoders ignore unknown fields.
 
 pub mod codec;
 mod corked;
@@ -16,7 +14,7 @@ pub use host::Host;
 pub use keep::Keep;
 pub use rounds::in_rounds;
 
-/// The version of this release; the crates that are published share it, and so does what a server says.
+/// The release version, shared by all published crates and reported by servers.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// `TaskHubSidecarService`, its client, its server and its messages (Microsoft's dialect).
@@ -25,7 +23,7 @@ pub mod durable_task {
     #![allow(clippy::all, clippy::pedantic)]
     tonic::include_proto!("_");
 
-    /// Packages of ours, inside because they refer to the messages here.
+    /// Outlast's packages, nested here because they refer to these messages.
     pub mod outlast {
         pub mod v1 {
             tonic::include_proto!("outlast.v1");
@@ -62,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_have_the_wires_numbers() {
+    fn statuses_have_their_protocol_numbers() {
         assert_eq!(OrchestrationStatus::Running as i32, 0);
         assert_eq!(OrchestrationStatus::Suspended as i32, 7);
     }

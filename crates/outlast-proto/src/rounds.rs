@@ -1,14 +1,13 @@
-//! Drives a connection whose parts wake each other, without the runtime hearing of it.
+//! Polls a connection whose parts wake each other, without involving the runtime's scheduler.
 //!
-//! Server and SDK run a connection and all of its calls on one task, so most wake-ups of that task come from itself. A
-//! runtime takes such a task for one that has had its turn, and wakes another thread for it: a system call and cold
-//! caches for each step of a call. Not here: what a connection does.
+//! Server and SDK run a connection and all its calls on one task, which therefore mostly wakes itself. The runtime
+//! treats that as a yield and wakes another thread, costing a system call and cold caches for each step of a call.
 
 use std::future::{Future, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Rounds after which other tasks have their turn.
+/// Rounds before yielding to other tasks.
 const ROUNDS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
@@ -16,12 +15,12 @@ struct Bell(Mutex<Task>);
 
 #[derive(Debug, Default)]
 enum Task {
-    /// In a round, or about to have one.
+    /// In a round, or about to start one.
     #[default]
     Runs,
-    /// And it is to have another.
+    /// Needs another round.
     Woken,
-    /// Only the runtime can bring it back.
+    /// Suspended until the runtime polls it.
     Waits(Waker),
 }
 
@@ -44,7 +43,7 @@ impl Wake for Bell {
     }
 }
 
-/// [`poll_fn`], where a `round` that is woken while it runs is followed by the next at once.
+/// Like [`poll_fn`], but repeats `round` immediately if it is woken while it runs.
 pub fn in_rounds<T>(mut round: impl FnMut(&mut Context<'_>) -> Poll<T>) -> impl Future<Output = T> {
     let bell = Arc::new(Bell::default());
     let waker = Waker::from(Arc::clone(&bell));
@@ -71,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// Polls what wakes itself in so many rounds: how many it had, its waker, and the runtime's bell.
+    /// Polls a future that wakes itself `wakes` times. Returns the round count, its waker and the runtime's waker.
     fn polled(wakes: usize) -> (usize, Waker, Arc<Bell>) {
         let (mut rounds, mut kept, runtime) = (0, Waker::noop().clone(), Arc::new(Bell::default()));
         let future = in_rounds(|context| {
@@ -87,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_runtime_hears_only_of_what_comes_after_the_last_round() {
+    fn only_wakes_after_the_last_round_reach_the_runtime() {
         let (rounds, waker, runtime) = polled(2);
         assert!(matches!((rounds, &*runtime.task()), (3, Task::Runs)));
         waker.wake();
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_rests_lets_others_have_their_turn_and_comes_back() {
+    fn always_ready_task_yields_and_is_rescheduled() {
         let (rounds, _, runtime) = polled(usize::MAX);
         assert!(matches!((rounds, &*runtime.task()), (ROUNDS_MAX, Task::Woken)));
     }

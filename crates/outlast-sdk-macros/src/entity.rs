@@ -21,7 +21,7 @@ struct Operation<'a> {
     signature: &'a Signature,
     takes_context: bool,
     inputs: Inputs<'a>,
-    /// The inputs' names as they stand in the code, where they have one.
+    /// The parameter names from the source, where present.
     names: Vec<Ident>,
 }
 
@@ -234,7 +234,8 @@ fn last_segment(ty: &Type) -> Option<String> {
     path.path.segments.last().map(|segment| segment.ident.to_string())
 }
 
-/// `<T as Outcome<…>>` for what a method returns. An alias hides a `Result` from a macro, so the compiler is asked.
+/// `<T as Outcome<…>>` for a method's return type. The compiler must resolve it, because a macro cannot see a `Result`
+/// behind an alias.
 fn outcome(returned: &ReturnType) -> TokenStream {
     let ReturnType::Type(_, ty) = returned else {
         return quote!(<() as ::outlast_sdk::__private::Outcome<false>>);

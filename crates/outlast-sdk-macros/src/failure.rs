@@ -103,7 +103,7 @@ fn holds_failure(fields: &Fields) -> bool {
         && path.path.segments.last().is_some_and(|segment| segment.ident == "Failure")
 }
 
-/// Whether the field is what caused the error.
+/// Whether the field is the error's source.
 fn is_cause(field: &Field) -> bool {
     let marked = |attribute: &Attribute| {
         attribute.path().is_ident("source")

@@ -16,11 +16,11 @@ pub(crate) enum Kind {
     Activity,
 }
 
-/// What a function takes besides its context.
+/// A function's parameter types, without its context.
 pub(crate) struct Inputs<'a>(pub(crate) Vec<&'a Type>);
 
 impl Inputs<'_> {
-    /// One value for all of them: nothing, the only one, or a tuple.
+    /// The combined input type: `()`, the only type, or a tuple.
     pub(crate) fn one_type(&self) -> TokenStream {
         match self.0.as_slice() {
             [] => quote!(()),
@@ -34,7 +34,7 @@ impl Inputs<'_> {
     }
 }
 
-/// The pattern that takes the one value apart, which is also the expression that builds it.
+/// The pattern that destructures the combined input, which is also the expression that builds it.
 pub(crate) fn pattern(names: &[syn::Ident]) -> TokenStream {
     match names {
         [] => quote!(()),

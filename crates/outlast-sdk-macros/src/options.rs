@@ -1,11 +1,11 @@
 //! Parses the optional `name = "…"` argument of an attribute.
 //!
-//! Not here: attributes inside items, which each macro reads itself.
+//! Each macro parses the attributes inside its item itself.
 
 use syn::parse::{Parse, ParseStream};
 use syn::{LitStr, Token};
 
-/// The name in the task hub, where it is not derived from the item's.
+/// An optional override of the item's name in the task hub.
 pub(crate) struct Name(Option<LitStr>);
 
 impl Parse for Name {
@@ -28,12 +28,12 @@ impl Parse for Name {
 }
 
 impl Name {
-    /// The name that was given.
+    /// The explicit name.
     pub(crate) fn given(&self) -> Option<&LitStr> {
         self.0.as_ref()
     }
 
-    /// The name that was given, or the derived one.
+    /// The explicit name, or else the derived one.
     pub(crate) fn or(&self, derived: &str) -> String {
         self.0.as_ref().map_or_else(|| derived.to_owned(), LitStr::value)
     }

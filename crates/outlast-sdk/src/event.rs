@@ -1,6 +1,6 @@
 //! Typed external events, shared as a constant between sender and receiver.
 //!
-//! On the wire an event is a name and a JSON value. Not here: raising (`Client`) and waiting (`Context`).
+//! On the wire, an event is a name and a JSON value. `Client` raises events and `Context` waits for them.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_more_than_64_bits_comes_back_as_it_was() {
+    fn field_wider_than_64_bits_round_trips() {
         let wei = u128::from(u64::MAX) + 2;
         let sent = Failure::new("Short", "").with_field("one", &Some(wei)).with_field("many", &[1, wei]);
         let came = Failure::from_wire(Some(sent.into_wire()));

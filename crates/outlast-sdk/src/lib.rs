@@ -7,7 +7,7 @@
 #![doc = include_str!("../README.md")]
 #![deny(missing_docs)]
 
-// The macros name this crate from outside, also when it is built for its own tests.
+// Macro output uses the crate's external name, even in the crate's own tests.
 extern crate self as outlast_sdk;
 
 mod activity;
@@ -109,7 +109,7 @@ pub mod __private {
 
     impl<T> CannotFail for Returns<T> {}
 
-    /// What an operation returns, as its caller gets it.
+    /// An operation's return type, as its caller sees it.
     pub trait Outcome<const CAN_FAIL: bool> {
         /// The `Ok` type.
         type Output;
@@ -138,7 +138,7 @@ pub mod __private {
         }
     }
 
-    /// Reads an operation's input.
+    /// Deserializes an operation's input.
     pub fn read<T: serde::de::DeserializeOwned>(text: Option<&str>) -> Result<T, Failure> {
         crate::value::read(text).map_err(|error| {
             let message = format!("input is not what the operation takes: {error}");
@@ -146,12 +146,12 @@ pub mod __private {
         })
     }
 
-    /// Writes an operation's output.
+    /// Serializes an operation's output.
     pub fn write<T: serde::Serialize>(value: &T) -> Result<String, Failure> {
         Ok(crate::value::write(value)?)
     }
 
-    /// An operation that the entity does not have.
+    /// The failure for an unknown operation.
     pub fn no_operation(entity: &str, operation: &str) -> Failure {
         Failure::new("NoSuchOperation", format!("entity '{entity}' has no operation '{operation}'"))
     }

@@ -1,4 +1,4 @@
-//! What the log lines of user code carry.
+//! Tests the spans on log lines of user code.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -86,7 +86,7 @@ async fn pay(ctx: Context, cents: i64) -> Result<i64, Failure> {
 }
 
 #[tokio::test]
-async fn each_line_is_logged_once_and_says_whose_it_is() {
+async fn each_line_is_logged_once_within_its_span() {
     let seen = Arc::new(Mutex::new(Seen::default()));
     let _log = tracing::subscriber::set_default(Log(Arc::clone(&seen)));
     let mut hub = TestHub::new().orchestration(pay).activity(charge).entity::<Till>();

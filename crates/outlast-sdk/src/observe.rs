@@ -1,6 +1,6 @@
 //! Worker events for application metrics.
 //!
-//! Not here: log lines, which `tracing` has, and the server's own metrics.
+//! Logs go to `tracing` instead, and the server has its own metrics.
 
 use std::fmt;
 use std::future::Future;

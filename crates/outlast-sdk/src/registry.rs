@@ -1,6 +1,6 @@
-//! The code a worker runs, by name, with values turned from and into JSON on the way.
+//! A worker's registered code by name, with JSON conversion of inputs and outputs.
 //!
-//! Not here: the connection. A worker and the test kit run the very same functions.
+//! Workers and the test kit run the same functions.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(crate) struct Registry {
     pub(crate) entities: BTreeMap<String, batch::Function>,
     pub(crate) resources: Resources,
     pub(crate) observer: Observer,
-    /// Which code has which name.
+    /// Identifies the code registered under each kind and name.
     pub(crate) codes: BTreeMap<(&'static str, String), TypeId>,
     /// The first name registered for two different functions.
     pub(crate) given_twice: Option<String>,
@@ -112,7 +112,7 @@ impl Registry {
         self.observer.turn(request, |request| replay::run(&self.orchestrations, request, token))
     }
 
-    /// Runs the operations the server has for an entity.
+    /// Runs an entity's batch of operations.
     pub(crate) async fn batch(&self, batch: batch::Batch) -> pb::EntityBatchResult {
         let name = batch.name();
         match self.entities.get(&name) {

@@ -1,4 +1,4 @@
-//! What a worker hands to its activities and entities: connections, clients, settings.
+//! Shared resources for activities and entities, such as connections, clients and settings.
 //!
 //! There is one value per type. Orchestrations have no access, because they must be deterministic.
 

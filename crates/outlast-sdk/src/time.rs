@@ -1,7 +1,7 @@
-//! Times of the wire and times of Rust, converted without losing a nanosecond.
+//! Lossless conversion between protobuf timestamps and Rust times.
 //!
-//! Orchestration code computes ids and deadlines from these times, so both directions are exact; times
-//! out of range are cut to the range instead of failing.
+//! Orchestrations derive ids and deadlines from these times, so both directions are exact. Out-of-range times are
+//! clamped.
 
 use std::time::{Duration, SystemTime};
 
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_of_centuries_ends_at_the_last_time_there_is() {
+    fn huge_delay_saturates_at_the_maximum_time() {
         let start = Timestamp { seconds: 1_700_000_000, nanos: 999_999_999 };
         assert_eq!(after(&start, Duration::from_nanos(1)), Timestamp { seconds: 1_700_000_001, nanos: 0 });
         assert_eq!(after(&start, Duration::MAX).seconds, SECONDS_MAX);

@@ -1,4 +1,4 @@
-//! What the macros write: definitions, errors across the wire, entities.
+//! Tests macro-generated definitions, error conversions and entities.
 
 use outlast_proto::durable_task as pb;
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ fn over_the_wire(failure: impl Into<Failure>) -> Failure {
 }
 
 #[test]
-fn an_error_enum_comes_back_as_it_was() {
+fn error_enum_round_trips() {
     for error in [
         || Bank::Declined { reason: "no funds".to_owned(), cents: u64::MAX },
         || Bank::Busy,
@@ -57,7 +57,7 @@ fn an_error_enum_comes_back_as_it_was() {
 }
 
 #[test]
-fn great_numbers_within_a_field_come_back_as_numbers_and_texts_as_texts() {
+fn large_numbers_and_strings_in_a_field_keep_their_types() {
     let error = || Bank::Booked {
         entries: vec![(u64::MAX.to_string(), u64::MAX)],
         details: serde_json::json!({ "balance": { "cents": i64::MIN } }),
@@ -66,14 +66,14 @@ fn great_numbers_within_a_field_come_back_as_numbers_and_texts_as_texts() {
 }
 
 #[test]
-fn the_error_that_caused_another_comes_back_too() {
+fn error_cause_round_trips() {
     let failure = over_the_wire(Order::from(Bank::Busy));
     assert_eq!(failure.cause.as_ref().unwrap().kind, "BankBusy");
     assert_eq!(Order::from(failure), Order::NotPaid(Bank::Busy));
 }
 
 #[test]
-fn whatever_is_none_of_the_variants_is_the_other() {
+fn unknown_failure_becomes_the_catch_all_variant() {
     let panic = Failure::new("Panic", "boom");
     assert_eq!(Bank::from(panic.clone()), Bank::Other(panic));
     let without_fields = Failure::new("Bank::Declined", "of another version");
@@ -97,7 +97,7 @@ async fn ping(_: ActivityContext) -> Result<(), Failure> {
 
 #[tokio::test]
 async fn a_definition_has_name_types_and_code() {
-    // A name may be used again for what came of it.
+    // A local variable can shadow the definition's name.
     let pay_again = pay;
     let pay = pay_again.name();
     assert_eq!(pay, "pay");
@@ -173,7 +173,7 @@ fn told(result: &pb::EntityBatchResult) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn operations_are_performed_in_order_and_failed_ones_leave_nothing() {
+async fn operations_run_in_order_and_failed_ones_are_rolled_back() {
     let operations = [
         ("add", "5"),
         ("take", "2"),
@@ -192,7 +192,7 @@ async fn operations_are_performed_in_order_and_failed_ones_leave_nothing() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_a_keyword_of_rust_is_a_plain_one_for_others() {
+async fn raw_identifier_has_a_plain_name_on_the_wire() {
     let used = batch(Some("{\"left\":4}"), &[("use", "null")]);
     assert_eq!(told(&batch::run::<Stock>(used, Resources::default()).await), ["3"]);
     let card = Failure::new("Bank::Card", "").property("type", "debit");
@@ -210,7 +210,7 @@ async fn a_deleted_entity_has_no_state_and_begins_again() {
 }
 
 #[tokio::test]
-async fn a_state_that_cannot_be_read_is_left_as_it_is() {
+async fn undeserializable_state_is_left_unchanged() {
     let result = batch::run::<Stock>(batch(Some("[]x"), &[("add", "1")]), Resources::default()).await;
     assert_eq!(result.failure_details.unwrap().error_type, crate::SERIALIZATION);
     assert_eq!((result.results.len(), result.entity_state), (0, None));
@@ -230,7 +230,7 @@ impl Pot {
 }
 
 #[tokio::test]
-async fn an_operation_fails_that_leaves_a_state_which_cannot_be_read_again() {
+async fn operation_that_leaves_an_undeserializable_state_fails() {
     let operations = batch(Some("{\"share\":8.0}"), &[("split", "0"), ("fly", "1"), ("split", "2")]);
     let result = batch::run::<Pot>(operations, Resources::default()).await;
     assert_eq!(told(&result), ["Serialization", "NoSuchOperation", "4.0"]);
@@ -253,7 +253,7 @@ impl Purse {
 }
 
 #[tokio::test]
-async fn an_operation_fails_and_leaves_nothing_whatever_its_result_is_called() {
+async fn operation_returning_a_result_alias_fails_and_is_rolled_back() {
     let operations = batch(Some("{\"cents\":8}"), &[("spend", "9"), ("spend", "3")]);
     let result = batch::run::<Purse>(operations, Resources::default()).await;
     assert_eq!(told(&result), ["BankBusy", "5"]);
@@ -261,7 +261,7 @@ async fn an_operation_fails_and_leaves_nothing_whatever_its_result_is_called() {
 }
 
 #[tokio::test]
-async fn whoever_observes_a_worker_is_told_of_turns_activities_and_batches() {
+async fn observer_receives_turn_activity_and_batch_events() {
     use std::sync::{Arc, Mutex};
 
     use crate::observe::{Observer, WorkerEvent};

@@ -1,7 +1,6 @@
-//! User values as they travel: JSON text, or nothing at all.
+//! User values on the wire: JSON text, or absent.
 //!
-//! An unset value and the JSON text `null` are different on the wire and alike to user code, so that
-//! `()` and `Option` read both.
+//! An absent value and JSON `null` differ on the wire but not to user code, so `()` and `Option` accept both.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,7 +10,7 @@ pub(crate) fn write<T: Serialize + ?Sized>(value: &T) -> Result<String, serde_js
 }
 
 pub(crate) fn read<T: DeserializeOwned>(text: Option<&str>) -> Result<T, serde_json::Error> {
-    // Some SDKs send an empty string where they mean nothing.
+    // Some SDKs send an empty string for an absent value.
     match text {
         None | Some("") => serde_json::from_str("null"),
         Some(text) => serde_json::from_str(text),
@@ -23,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fraction_is_read_as_it_was_written() {
+    fn fraction_round_trips() {
         let sent = 985.690_694_632_869_5_f64;
         assert_eq!(read::<f64>(Some(&write(&sent).unwrap())).unwrap().to_bits(), sent.to_bits());
     }

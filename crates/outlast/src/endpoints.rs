@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::Global;
 
-/// Where `dev` keeps its data unless told otherwise.
+/// The default data directory of `dev`.
 pub(crate) const DATA_DIR_DEFAULT: &str = "./.outlast";
-/// Where a server listens for HTTP unless told otherwise.
+/// The default HTTP address of a server.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:4002";
 const FILE: &str = "endpoints.json";
 
@@ -20,16 +20,16 @@ const FILE: &str = "endpoints.json";
 pub(crate) struct Endpoints {
     /// Version of the file format.
     pub(crate) schema: u32,
-    /// The server's process.
+    /// The server's process id.
     pub(crate) pid: u32,
-    /// Where workers and clients reach it.
+    /// Addresses for workers and clients.
     pub(crate) grpc: Vec<SocketAddr>,
-    /// Where commands and browsers reach it.
+    /// Addresses for the CLI and browsers.
     pub(crate) http: Vec<SocketAddr>,
     /// The addresses in `grpc` and `http` that require TLS and authentication.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) guarded: Vec<SocketAddr>,
-    /// Where other nodes of its cluster reach it.
+    /// Address for the other nodes of its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) peers: Option<SocketAddr>,
 }
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_loopback_is_here() {
+    fn only_loopback_is_local() {
         for here in ["localhost:4002", "http://127.0.0.2:4002", "http://[::1]:4002", "LOCALHOST"] {
             assert!(is_here(here), "{here}");
         }

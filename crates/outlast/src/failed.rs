@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_says_what_happened_what_did_not_what_next_and_its_code() {
+    fn error_states_cause_effect_next_step_and_code() {
         let failed = Failed::new(Exit::NotFound, &codes::INSTANCE_NOT_FOUND, "there is no instance \"x\"")
             .next("outlast instance list");
         assert_eq!(
@@ -182,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_has_changed_some_does_not_end_as_one_that_can_simply_be_repeated() {
+    fn partly_applied_command_does_not_exit_as_safe_to_retry() {
         let second = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no").after(1, 3, "b").exit();
         assert_eq!(second(Exit::Unavailable), Exit::OutcomeUnknown);
         assert_eq!(second(Exit::NotFound), Exit::NotFound);
     }
 
     #[test]
-    fn exit_codes_are_those_that_the_register_promises() {
+    fn exit_codes_match_their_documentation() {
         let promised = codes::EXIT_CODES.happened;
         for (exit, word) in [
             (Exit::Failure, "1 failure"),

@@ -20,25 +20,25 @@ use tokio::time::{Instant, sleep_until, timeout};
 const UNHEARD_MAX: Duration = Duration::from_secs(1);
 /// Connect timeout on a cut link.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
-/// Read from a connection at once.
+/// Bytes per read from a connection.
 const CHUNK_BYTES: usize = 32 << 10;
-/// Chunks on their way in one direction of a connection.
+/// Chunks in flight in one direction of a connection.
 const ON_THE_WAY_MAX: usize = 128;
 /// The head of a request to a proxy is two lines.
 const HEAD_BYTES_MAX: usize = 1 << 10;
 
-/// The network. Hosts are known by their place in the list that it was made of.
+/// The emulated network. Hosts are identified by their index in the list of names.
 #[derive(Debug)]
 pub struct Net {
     hosts: Vec<Host>,
-    /// From one host to another, by their places; from a host to itself: to its clients and back.
+    /// Links by source and destination host. A host's link to itself carries its clients' traffic.
     links: BTreeMap<(usize, usize), Link>,
 }
 
 #[derive(Debug)]
 struct Host {
     name: String,
-    /// Where what it offers is really reached, by the port that others know.
+    /// The real listener addresses, by emulated port.
     listens: Mutex<BTreeMap<u16, SocketAddr>>,
 }
 
@@ -49,11 +49,11 @@ struct Link {
 }
 
 impl Link {
-    /// Returns when it has been cut for longer than a client should have to wait.
+    /// Returns once the link has been cut for [`UNHEARD_MAX`].
     async fn lost(&self) {
         let mut is_cut = self.is_cut.subscribe();
         loop {
-            // The sender is here, so it cannot be gone.
+            // Cannot fail, because `self` owns the sender.
             drop(is_cut.wait_for(|is_cut| *is_cut).await);
             if timeout(UNHEARD_MAX, is_cut.wait_for(|is_cut| !is_cut)).await.is_err() {
                 return;
@@ -63,14 +63,14 @@ impl Link {
 
     async fn whole(&self) {
         if *self.is_cut.borrow() {
-            // The sender is here, so it cannot be gone.
+            // Cannot fail, because `self` owns the sender.
             drop(self.is_cut.subscribe().wait_for(|is_cut| !is_cut).await);
         }
     }
 }
 
 impl Net {
-    /// Hosts by name, and how long bytes take from one to another.
+    /// Creates a network from host names and the one-way latency between hosts.
     pub fn new(names: Vec<String>, delay: impl Fn(usize, usize) -> Duration) -> Arc<Self> {
         let places = 0..names.len();
         let pairs = places.clone().flat_map(|from| places.clone().map(move |to| (from, to)));
@@ -80,17 +80,17 @@ impl Net {
         Arc::new(Self { hosts, links })
     }
 
-    /// What a host offers from now on; nothing: it is gone.
+    /// Replaces a host's listeners. An empty map means that the host is down.
     pub fn offer(&self, host: usize, listens: BTreeMap<u16, SocketAddr>) {
         *self.hosts[host].listens.lock().unwrap_or_else(PoisonError::into_inner) = listens;
     }
 
-    /// Cuts or mends the link from one host to another, in this direction alone.
+    /// Cuts or heals the link from one host to another, in that direction only.
     pub fn cut(&self, from: usize, to: usize, is_cut: bool) {
         self.links[&(from, to)].is_cut.send_replace(is_cut);
     }
 
-    /// Cuts or mends all links between these hosts and everybody else; those among them stay.
+    /// Cuts or heals all links between these hosts and the rest. Links among them are unchanged.
     pub fn isolate(&self, hosts: &[usize], is_cut: bool) {
         for (from, to) in self.links.keys() {
             let is_within = hosts.contains(from) && hosts.contains(to) && from != to;
@@ -100,7 +100,7 @@ impl Net {
         }
     }
 
-    /// Begins the proxy through which a host reaches the others.
+    /// Starts the proxy through which a host reaches the others.
     pub async fn proxy(self: &Arc<Self>, from: usize) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -113,7 +113,7 @@ impl Net {
         Ok(address)
     }
 
-    /// Lets clients come in at `listener`, to the port of the first of these hosts that lives.
+    /// Forwards clients from `listener` to `port` on the first live host in `hosts`.
     pub fn door(self: &Arc<Self>, listener: TcpListener, port: u16, hosts: Vec<usize>) {
         let net = Arc::clone(self);
         tokio::spawn(async move {
@@ -143,14 +143,14 @@ impl Net {
         self.hosts[host].listens.lock().unwrap_or_else(PoisonError::into_inner).get(&port).copied()
     }
 
-    /// Whom a request to a proxy names.
+    /// Resolves the target of a proxy request.
     fn find(&self, head: &str) -> Option<(usize, SocketAddr)> {
         let (name, port) = head.strip_prefix("CONNECT ")?.split(' ').next()?.rsplit_once(':')?;
         let host = self.hosts.iter().position(|host| host.name == name)?;
         Some((host, self.listens(host, port.parse().ok()?)?))
     }
 
-    /// Leads a connection of a host to the one that it asks for.
+    /// Forwards a host's connection to its requested target.
     async fn lead(self: Arc<Self>, from: usize, mut near: TcpStream) {
         let Ok(head) = read_head(&mut near).await else { return };
         let refused = b"HTTP/1.1 502 Nobody listens there\r\n\r\n";
@@ -186,9 +186,9 @@ async fn read_head(stream: &mut TcpStream) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
-/// Carries bytes both ways until both have ended.
+/// Copies bytes in both directions until both are closed.
 async fn carry(near: TcpStream, far: TcpStream, (there, back): (&Link, &Link)) {
-    // Small messages must not wait for more; failing to say so costs time only.
+    // Do not delay small messages. A failure here only adds latency.
     let _unset = (near.set_nodelay(true), far.set_nodelay(true));
     let (near_reads, near_writes) = near.into_split();
     let (far_reads, far_writes) = far.into_split();
@@ -222,7 +222,7 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link) {
                 return;
             }
         }
-        // The end arrives like everything else.
+        // A cut link also delays the close.
         link.whole().await;
         drop(to.shutdown().await);
     };

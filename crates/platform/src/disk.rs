@@ -19,13 +19,13 @@ pub enum Mode {
     ReadWrite,
     /// A file for reading and writing, created empty where there is none.
     Create,
-    /// The same; one that is created can be read and written by its owner alone.
+    /// Like `Create`, but only the owner can read or write a new file.
     CreatePrivate,
     /// A new file for reading and writing; an existing one is an error.
     CreateNew,
 }
 
-/// Whether the device could not do it (`EIO`), as opposed to a system that is short of memory or of descriptors.
+/// Whether this is a device failure (`EIO`) rather than a shortage of memory or descriptors.
 pub fn is_device_error(error: &io::Error) -> bool {
     Errno::from_io_error(error) == Some(Errno::IO)
 }
@@ -42,8 +42,8 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Writes all of `bytes` at `offset`, growing the file if need be. Until the next successful
     /// sync, a crash may keep all of it, none, or any of its sectors.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Makes what was written durable, and the length if it changed. After an error nobody knows
-    /// what is on disk, and a second call that succeeds proves nothing.
+    /// Makes the written data and the length durable. After an error the contents on disk are unknown, and a successful
+    /// retry proves nothing.
     fn sync_data(&self) -> io::Result<()>;
     /// As `sync_data`, all metadata included.
     fn sync_all(&self) -> io::Result<()>;
@@ -53,7 +53,7 @@ pub trait File: Send + Sync + fmt::Debug {
     fn allocated_bytes(&self) -> io::Result<u64> {
         self.len()
     }
-    /// Cuts or extends the file; new bytes read as zero.
+    /// Truncates or extends the file; new bytes read as zero.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reserves disk space for `offset..offset + len` and extends the file to it, so that writes
     /// there neither run out of space nor change the file's length. Existing bytes stay.
@@ -73,12 +73,12 @@ pub trait File: Send + Sync + fmt::Debug {
 /// A lock on a path, held until it is dropped or the process ends.
 pub trait Lock: Send + Sync + fmt::Debug {}
 
-/// Why a lock was not given.
+/// Why a lock could not be acquired.
 #[derive(Debug)]
 pub enum LockError {
     /// Another process holds the lock; `holder` is the process id that it recorded.
     Busy {
-        /// Who holds the lock, as far as known.
+        /// The holding process, if known.
         holder: String,
     },
     /// The lock's file could not be opened or written.
@@ -102,14 +102,14 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>>;
     /// The files and directories directly in `dir`, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>>;
-    /// Gives a file another name, replacing what has it. Durable after `sync_dir`.
+    /// Renames a file, replacing any file at `to`. Durable after `sync_dir`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Durable after `sync_dir`.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Creates a directory and those above it; an existing one is fine. Nobody but its owner gets into a new one.
+    /// Creates a directory and its ancestors if missing. Only the owner can access new ones.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Closes a directory that everybody can look into, if it is this user's. Where there are no users there is
-    /// nothing to do.
+    /// Restricts a world-accessible directory to its owner, if that is the current user. Does nothing on a file system
+    /// without users.
     fn close_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
     }
@@ -119,6 +119,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Bytes that may still be written in the file system of `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Takes the lock `path`, creating the file; a directory has one. Does not wait.
+    /// Acquires the lock file `path` without waiting, creating it if necessary. A directory has only one lock.
     fn lock(&self, path: &Path) -> Result<Box<dyn Lock>, LockError>;
 }

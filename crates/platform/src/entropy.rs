@@ -2,7 +2,7 @@
 //!
 //! A failure of the real source panics, because there is no safe fallback for keys and identities.
 
-/// Gives random bytes.
+/// A source of random bytes.
 pub trait Entropy: Send + Sync + std::fmt::Debug {
     /// Fills all of `bytes` with random bytes.
     fn fill(&self, bytes: &mut [u8]);

@@ -1,7 +1,6 @@
-//! The contract of a disk as a suite, which every implementation must pass.
+//! Contract tests that every `Disk` must pass. Each check works below `dir` and panics on failure.
 //!
-//! Not here: crashes, which only a simulated disk can do on demand; its own tests are beside it.
-//! Each check is a sentence, works below `dir`, and panics with the sentence when broken.
+//! Crashes need the simulated disk, which has its own tests.
 
 use std::io::ErrorKind;
 use std::path::Path;

@@ -19,8 +19,8 @@ impl Timeouts {
         Self { state: mix(seed ^ mix(replica.0)), ticks, patience }
     }
 
-    /// The next timeout: `ticks + 1 ..= 2 * ticks`. A witness waits twice `ticks` longer: it is to lead only
-    /// where nobody else can.
+    /// The next timeout: `ticks + 1 ..= 2 * ticks`. A witness adds `2 * ticks`, so that it leads only if no other voter
+    /// can.
     pub(crate) fn draw(&mut self) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let drawn = mix(self.state) % u64::from(self.ticks);
@@ -28,7 +28,7 @@ impl Timeouts {
     }
 }
 
-/// The finisher of splitmix64.
+/// The splitmix64 finalizer.
 fn mix(mut value: u64) -> u64 {
     value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -13,7 +13,7 @@ use crate::types::{EntryKind, LogId, ReplicaId};
 /// The only version so far.
 const VERSION: u32 = 1;
 
-/// An entry as it is stored and sent; its index is given by its place.
+/// An entry as stored and sent. Its position implies its index.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct EntryBytes {
     #[prost(uint64, tag = "1")]
@@ -39,7 +39,7 @@ impl EntryBytes {
         Self { term: entry.term, kind, data: entry.data.clone() }
     }
 
-    /// The entry at `index`, or what is wrong with it.
+    /// Validates and converts the entry at `index`.
     pub(crate) fn entry(self, index: u64) -> Result<Entry, &'static str> {
         if self.term == 0 {
             return Err("entry without a term");
@@ -58,7 +58,7 @@ impl EntryBytes {
     }
 }
 
-/// What an entry is for. A proposal is never empty, so the empty ones are the leaders' own.
+/// Classifies an entry. Proposals are never empty, so an empty entry starts a leader's term.
 pub(crate) fn kind_of(entry: &Entry) -> EntryKind {
     match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => EntryKind::Empty,
@@ -67,12 +67,12 @@ pub(crate) fn kind_of(entry: &Entry) -> EntryKind {
     }
 }
 
-/// What a replica may have lost of what it acknowledged. The default: nothing.
+/// Acknowledged entries that a replica may have lost; by default none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct UnverifiedTail {
     /// Entries of this term and before.
     pub(crate) term: u64,
-    /// Where its log ended before it began blank; see [`crate::CorruptReplica`].
+    /// Its last entry before it was wiped; see [`crate::CorruptReplica`].
     pub(crate) floor: LogId,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct StateBytes {
     pub(crate) compacted_index: u64,
     #[prost(uint64, tag = "7")]
     pub(crate) compacted_term: u64,
-    /// What this replica acknowledged in this term and before may be lost; 0: nothing may.
+    /// Entries acknowledged in this term or earlier may be lost; 0 if none.
     #[prost(uint64, tag = "8")]
     pub(crate) unverified_term: u64,
     /// With `voters`, the membership as of the compaction point: later changes are in the entries.
@@ -139,7 +139,7 @@ impl StateBytes {
         Bytes::from(self.encode_to_vec())
     }
 
-    /// The state in these bytes, or what is wrong with them.
+    /// Decodes and validates a state record.
     pub(crate) fn decoded(bytes: &Bytes) -> Result<Self, String> {
         let state = Self::decode(bytes.clone()).map_err(|error| format!("state record: {error}"))?;
         if state.version != VERSION {
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_record_of_version_one_reads_as_it_was_written() {
+    fn version_one_state_record_round_trips() {
         let golden = Bytes::from_static(&[8, 1, 16, 7, 24, 2, 32, 9, 42, 3, 1, 2, 3, 48, 4, 56, 3]);
         let state = StateBytes {
             version: 1,

@@ -27,15 +27,14 @@ pub struct Group {
 }
 
 impl Group {
-    /// Opens a replica with what the WAL holds of it (`None`: it is created), given that the
-    /// caller's state has durably applied everything up to `applied`. Entries from there to the
-    /// known commit come out as `Committed` before anything else.
+    /// Opens a replica from its WAL records, or creates it if `log` is `None`. The caller must have durably applied
+    /// everything up to `applied`. Entries from there to the known commit index are emitted first, as `Committed`.
     pub fn open(config: Config, log: Option<GroupLog>, applied: LogId) -> Result<Self, Error> {
         Self::of(config.group, || Driver::open(config, log, applied))
     }
 
-    /// Opens a damaged replica without entries, once a candidate [covers](CorruptReplica::is_covered_by) it. The caller's state
-    /// is durably gone by now; the first output ends the damaged log and begins the new one, and is written whole.
+    /// Reopens a corrupt replica with an empty log, once a candidate [covers](CorruptReplica::is_covered_by) it. The
+    /// caller must have durably deleted its state. The first output replaces the log and must be written atomically.
     pub fn open_blank(config: Config, suspect: CorruptReplica) -> Result<Self, Error> {
         Self::of(config.group, || Driver::open_blank(config, suspect.unverified))
     }
@@ -58,21 +57,20 @@ impl Group {
         Ok(Self { key, driver, stopped: None })
     }
 
-    /// The last entry that is gone from a log as it was found. A state that was brought for
-    /// [`Input::Install`] and has exactly this position counts instead of an older one: the log was
-    /// replaced, and the process stopped before [`crate::Event::Installed`] was dealt with.
+    /// The compaction point of a stored log. A snapshot staged for [`Input::Install`] at exactly this position
+    /// supersedes the older state: the log was replaced, but the process stopped before handling
+    /// [`crate::Event::Installed`].
     pub fn compacted(log: &GroupLog) -> LogId {
         let state = log.state.as_ref().and_then(|state| StateBytes::decoded(state).ok());
         state.map_or(LogId::default(), |state| state.compacted())
     }
 
-    /// Appends to the log as its leader. The position is known at once; whether it is ever
-    /// committed is not.
+    /// Appends an entry as leader and returns its position. The entry may never be committed.
     pub fn propose(&mut self, data: Bytes) -> Result<LogId, ProposeError> {
         self.contained(|driver| driver.propose(data)).unwrap_or(Err(ProposeError::Stopped))
     }
 
-    /// Lets something happen to the group.
+    /// Applies one input.
     pub fn step(&mut self, input: Input) -> Result<(), Error> {
         let outcome = self.contained(|driver| driver.step(input))?;
         if let Err(Error::Stopped { why, .. }) = &outcome {
@@ -81,7 +79,7 @@ impl Group {
         outcome
     }
 
-    /// The next thing to do, if there is any.
+    /// The next output for the caller to handle, if any.
     pub fn take_output(&mut self) -> Option<Output> {
         self.contained(Driver::take_output).ok().flatten()
     }
@@ -101,12 +99,12 @@ impl Group {
         Driver::summarize(key, log, applied)
     }
 
-    /// Which replica this is.
+    /// This replica's id.
     pub fn replica(&self) -> ReplicaId {
         ReplicaId(self.key.replica)
     }
 
-    /// What this replica is at the moment.
+    /// This replica's current role.
     pub fn role(&self) -> Role {
         self.driver.role()
     }
@@ -116,7 +114,7 @@ impl Group {
         self.driver.term()
     }
 
-    /// Who leads, as far as this replica knows.
+    /// The leader, if known.
     pub fn leader(&self) -> Option<ReplicaId> {
         self.driver.leader()
     }
@@ -136,45 +134,43 @@ impl Group {
         self.driver.first_index()
     }
 
-    /// How many entries are in memory: for a lone voter those that are not applied, for others all
-    /// that a voter may still ask for.
+    /// Number of entries in memory: the unapplied ones for a sole voter, otherwise all that a voter may still request.
     pub fn held(&self) -> usize {
         self.driver.held()
     }
 
-    /// Who takes part, as far as this replica has given its log out.
+    /// The membership as of the last emitted entry.
     pub fn members(&self) -> &Membership {
         self.driver.members()
     }
 
-    /// Who takes part by the last change that this replica would know after a restart. Who is not among them is
-    /// not needed for an election any more, and may be removed.
+    /// The newest membership that would survive a restart. Replicas outside it are no longer needed for elections and
+    /// may be removed.
     pub fn settled_members(&self) -> &Membership {
         self.driver.settled_members()
     }
 
-    /// Who took part as of `index`; `None` before the compaction point.
+    /// The membership as of `index`; `None` before the compaction point.
     pub fn members_at(&self, index: u64) -> Option<&Membership> {
         self.driver.members_at(index)
     }
 
-    /// How many entries of this leader's log a member lacks, as far as it has said; `None`: this replica does
-    /// not lead, or that is no member.
+    /// Number of entries that a member has not acknowledged; `None` if this is not the leader or that is not a member.
     pub fn behind(&self, replica: ReplicaId) -> Option<u64> {
         self.driver.behind(replica)
     }
 
-    /// Whether a member lacks so little of this leader's log that it may vote, or lead.
+    /// Whether a member is close enough to this leader's log to become a voter or the leader.
     pub fn has_caught_up(&self, replica: ReplicaId) -> bool {
         self.driver.has_caught_up(replica)
     }
 
-    /// Who is to take over from this leader, which accepts nothing until then, for an election timeout at most.
+    /// The target of a leadership transfer in progress, which blocks proposals for at most an election timeout.
     pub fn heir(&self) -> Option<ReplicaId> {
         self.driver.heir()
     }
 
-    /// Whether a member has answered this leader lately.
+    /// Whether a member has responded to this leader recently.
     pub fn has_heard(&self, replica: ReplicaId) -> bool {
         self.driver.has_heard(replica)
     }
@@ -184,14 +180,14 @@ impl Group {
         self.driver.is_silent(replica)
     }
 
-    /// Members that a leader cannot bring up to date with entries, each with the least index that a
-    /// state for it must have. Only those [that were heard](Self::has_heard): a state is dear to make.
+    /// Members that need a snapshot, each with the minimum index that it must cover. Includes only
+    /// [responsive](Self::has_heard) members, because snapshots are expensive.
     pub fn wants_snapshot(&self) -> Vec<(ReplicaId, u64)> {
         self.driver.wants_snapshot()
     }
 
-    /// Whether it still listens for a leader, as an only voter that [may have company](Config::may_have_company). Ticks
-    /// in which nobody could be heard are to be kept from it.
+    /// Whether this sole voter is still waiting for a leader because it [may have peers](Config::may_have_company). The
+    /// caller must withhold ticks while no peer could reach it.
     pub fn listens(&self) -> bool {
         self.driver.listens()
     }
@@ -201,13 +197,13 @@ impl Group {
         self.driver.is_lone_voter()
     }
 
-    /// Whether this replica may have lost entries that it had acknowledged. Until it has an entry of
-    /// a leader that was elected without its word, its vote counts for less than a whole one.
+    /// Whether this replica is recovering: it may have lost acknowledged entries. Its vote needs a larger quorum until
+    /// it has an entry from a leader elected without relying on its log.
     pub fn is_doubtful(&self) -> bool {
         self.driver.is_doubtful()
     }
 
-    /// Whether another voter has come to another [sum](Input::Applied), and no majority says which is right; or the
+    /// Whether another voter reported a different [digest](Input::Applied) and no majority settles the mismatch, or the
     /// logs [have forked](Self::is_forked).
     pub fn is_disputed(&self) -> bool {
         self.driver.is_disputed()
@@ -219,24 +215,24 @@ impl Group {
         self.driver.is_forked()
     }
 
-    /// Whether this is a witness that holds as many entries as it may for voters that lack them, but for a reserve.
+    /// Whether this is a witness that has filled all but its reserve with entries for lagging voters.
     pub fn is_full(&self) -> bool {
         self.driver.is_full()
     }
 
-    /// `false`: this is a witness whose reserve is used up too.
+    /// `false` for a witness that has also used up its reserve.
     pub fn takes_commands(&self) -> bool {
         self.driver.takes_commands()
     }
 
-    /// Whether a voter lags, and this leader could commit only with a witness that is full. The caller proposes nothing
-    /// then that can wait: behind a command that the witness has no room for, that voter could never be replaced.
+    /// Whether a voter lags and this leader needs a full witness to commit. The caller must then defer all proposals
+    /// that can wait: a command that does not fit on the witness would permanently block replacing that voter.
     pub fn waits_for_a_voter(&self) -> bool {
         self.driver.waits_for_a_voter()
     }
 
-    /// Whether nobody uses the group, so that a tick now and then is enough: as often as the other replicas get
-    /// theirs. To be asked after each input.
+    /// Whether the group is idle and needs only occasional ticks, at the same rate on all replicas. Check after each
+    /// input.
     pub fn dozes(&self) -> bool {
         self.stopped.is_none() && self.driver.dozes()
     }

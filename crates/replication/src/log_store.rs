@@ -18,19 +18,18 @@ use crate::types::{EntryKind, LogId, ReplicaId};
 /// Log, hard state and membership of one replica.
 #[derive(Debug)]
 pub(crate) struct LogStore {
-    /// The last entry that is gone; its term is still needed to match logs.
+    /// The last compacted entry; its term is still needed for log matching.
     compacted: LogId,
     /// The last entry that is not in memory any more; `compacted` or later.
     forgotten: LogId,
-    /// Where each term begins among the entries after `compacted` that are forgotten.
+    /// The start of each term between `compacted` and `forgotten`.
     terms: VecDeque<LogId>,
-    /// Invariant: contiguous from `forgotten.index + 1`, terms never fall.
+    /// Invariant: contiguous from `forgotten.index + 1`, with non-decreasing terms.
     entries: VecDeque<Entry>,
-    /// Of the entries in memory.
+    /// Total size of `entries`.
     bytes: u64,
     pub(crate) hard: HardState,
-    /// Who took part as of `compacted`, and what became of it, by the index of each change that has
-    /// been given out since.
+    /// The membership as of `compacted`, then the result of each change emitted since, by index.
     base: Membership,
     changes: BTreeMap<u64, Membership>,
 }
@@ -42,23 +41,23 @@ impl LogStore {
         Self { compacted, forgotten: compacted, terms, entries, bytes, hard, base, changes }
     }
 
-    /// Who takes part, as far as entries were given out.
+    /// The membership as of the last emitted entry.
     pub(crate) fn members(&self) -> &Membership {
         self.changes.last_key_value().map_or(&self.base, |(_, members)| members)
     }
 
-    /// Who took part as of the compaction point.
+    /// The membership at the compaction point.
     pub(crate) fn base(&self) -> &Membership {
         &self.base
     }
 
-    /// Who took part as of `index`, if that is known.
+    /// The membership as of `index`, if known.
     pub(crate) fn members_at(&self, index: u64) -> Option<&Membership> {
         let change = self.changes.range(..=index).next_back().map(|(_, members)| members);
         (index >= self.compacted.index).then(|| change.unwrap_or(&self.base))
     }
 
-    /// Since which index `replica` takes part without a break, as far as that is known.
+    /// The earliest known index since which `replica` has continuously been a member.
     pub(crate) fn member_since(&self, replica: ReplicaId) -> u64 {
         let without = self.changes.iter().rev().find(|(_, members)| !members.contains(replica));
         let after = without.map(|(index, _)| *index);
@@ -70,20 +69,19 @@ impl LogStore {
         }
     }
 
-    /// From this entry on these take part.
+    /// Records the membership that takes effect at `index`.
     pub(crate) fn change(&mut self, index: u64, members: Membership) {
         self.changes.insert(index, members);
     }
 
-    /// The changes of members up to and including `upto` among the entries in memory; `None`: not one
-    /// that can be read.
+    /// The in-memory membership changes up to and including `upto`; `None` for an undecodable one.
     pub(crate) fn changes_upto(&self, upto: u64) -> Vec<(u64, Option<(Change, bool)>)> {
         let entries = self.entries.iter().take_while(|entry| entry.index <= upto);
         let changes = entries.filter(|entry| kind_of(entry) == EntryKind::Configuration);
         changes.map(|entry| (entry.index, Change::decode(&entry.data))).collect()
     }
 
-    /// Whether `replica` is the only voter, or will be after one of the changes that were not given out yet.
+    /// Whether `replica` is the only voter, or will be after a change that is not yet emitted.
     pub(crate) fn leaves_alone(&self, replica: ReplicaId) -> bool {
         let given_out = self.changes.last_key_value().map_or(0, |(index, _)| *index);
         let to_come = self.changes_upto(u64::MAX).into_iter().filter(|(index, _)| *index > given_out);
@@ -120,7 +118,7 @@ impl LogStore {
         starts
     }
 
-    /// A state takes the place of the whole log.
+    /// Replaces the whole log with a snapshot's position and membership.
     pub(crate) fn install(&mut self, id: LogId, members: Membership) {
         (self.compacted, self.forgotten, self.base) = (id, id, members);
         self.terms.clear();
@@ -177,13 +175,13 @@ impl LogStore {
         }
     }
 
-    /// Entries up to and including `upto` are needed nowhere any more.
+    /// Compacts entries up to and including `upto`.
     pub(crate) fn compact(&mut self, upto: u64) {
         self.forget(upto);
         if upto > self.forgotten.index || upto <= self.compacted.index {
             return;
         }
-        // The first run may begin before `upto` and go on after it.
+        // The first term may span `upto`.
         while self.terms.get(1).is_some_and(|next| next.index <= upto) {
             self.terms.pop_front();
         }
@@ -210,7 +208,7 @@ impl LogStore {
         self.bytes
     }
 
-    /// Bytes of the entries after one index, up to and including another; `None`: the first is not in memory.
+    /// Size of the entries in `(after, upto]`; `None` if the first is not in memory.
     pub(crate) fn bytes_between(&self, after: u64, upto: u64) -> Option<u64> {
         let later = self.entries.range(self.offset(after + 1)?..);
         Some(later.take_while(|entry| entry.index <= upto).map(size).sum())
@@ -221,7 +219,7 @@ impl LogStore {
         self.entries.len()
     }
 
-    /// Where the entry at `index` is or would be next; `None` outside of that.
+    /// The offset of `index` in `entries`, allowing one past the end; otherwise `None`.
     fn offset(&self, index: u64) -> Option<usize> {
         let offset = usize::try_from(index.checked_sub(self.forgotten.index + 1)?).ok()?;
         (offset <= self.entries.len()).then_some(offset)
@@ -285,10 +283,10 @@ impl Storage for LogStore {
     }
 }
 
-/// Places that an empty log keeps.
+/// Capacity that an empty log retains, in entries.
 const ENTRIES_ROOM: usize = 256;
 
-/// What an entry costs in a message beside its data; only size limits depend on it.
+/// Bytes per entry in a message besides its data. Used only for size limits.
 const ENTRY_OVERHEAD: u64 = 24;
 
 pub(crate) fn size(entry: &Entry) -> u64 {
@@ -319,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn compacted_entries_are_gone_but_the_last_ones_term_is_known() {
+    fn compaction_drops_entries_but_keeps_the_last_term() {
         let mut store = store();
         store.compact(2);
         assert_eq!(store.first_index().unwrap(), 3);
@@ -339,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_can_be_compacted_bit_by_bit_with_its_terms() {
+    fn entries_dropped_from_memory_compact_incrementally_with_their_terms() {
         let mut store = store();
         store.append(&[entry(4, 2), entry(5, 4)]);
         store.forget(4);
@@ -353,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_known_as_of_each_position_that_is_left() {
+    fn membership_is_known_at_every_retained_index() {
         let mut store = store();
         let of = |voters: &[u64]| Membership::of_voters(voters.iter().copied().map(ReplicaId));
         store.change(1, of(&[1]));
@@ -368,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_those_of_the_entries_that_are_held() {
+    fn byte_count_matches_the_entries_in_memory() {
         let mut store = store();
         assert_eq!(store.bytes(), 3 * ENTRY_OVERHEAD);
         store.append(&[entry(2, 3)]);

@@ -15,31 +15,31 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, Conf
 use crate::error::Refusal;
 use crate::types::ReplicaId;
 
-/// Who takes part in a group.
+/// The members of a Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Membership {
-    /// They elect, and their majority commits.
+    /// Replicas that count towards election and commit quorums.
     pub voters: BTreeSet<ReplicaId>,
-    /// While a change is under way: the voters before it, whose majority is needed as well.
+    /// During a joint change, the previous voters, whose majority is also required.
     pub outgoing: BTreeSet<ReplicaId>,
-    /// They get the log, and nothing waits for them.
+    /// Replicas that receive the log but count towards no quorum.
     pub learners: BTreeSet<ReplicaId>,
     /// Voters before the change that are learners once it is done.
     pub learners_next: BTreeSet<ReplicaId>,
 }
 
-/// One wish for another membership.
+/// A requested change to one replica's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberChange {
-    /// It gets the log from now on.
+    /// Makes the replica a learner.
     Learner(ReplicaId),
-    /// It votes from now on.
+    /// Makes the replica a voter.
     Voter(ReplicaId),
-    /// It is no member any more.
+    /// Removes the replica from the group.
     Remove(ReplicaId),
 }
 
-/// A membership's bytes, version 1: what a snapshot says of it.
+/// The encoding of a membership in a snapshot, version 1.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct MembershipBytes {
     #[prost(uint64, repeated, tag = "1")]
@@ -53,7 +53,7 @@ struct MembershipBytes {
 }
 
 impl Membership {
-    /// Of these voters and nobody else.
+    /// A membership with only these voters.
     pub fn of_voters(voters: impl IntoIterator<Item = ReplicaId>) -> Self {
         Self { voters: voters.into_iter().collect(), ..Self::default() }
     }
@@ -63,7 +63,7 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// Everybody who gets the log.
+    /// All replicas that receive the log.
     pub fn members(&self) -> BTreeSet<ReplicaId> {
         self.voters.iter().chain(&self.outgoing).chain(&self.learners).copied().collect()
     }
@@ -73,7 +73,7 @@ impl Membership {
         [&self.voters, &self.outgoing, &self.learners].iter().any(|part| part.contains(&replica))
     }
 
-    /// Whether so much depends on this replica alone that nobody else is ever asked.
+    /// Whether `replica` is the sole voter and no joint change is in progress.
     pub fn is_only_voter(&self, replica: ReplicaId) -> bool {
         !self.is_joint() && self.voters.len() == 1 && self.voters.contains(&replica)
     }
@@ -93,7 +93,7 @@ impl Membership {
         Bytes::from(bytes.encode_to_vec())
     }
 
-    /// From its bytes; `None`: they are none, or say what no membership is.
+    /// Decodes a membership; `None` if it is malformed or invalid.
     pub fn decode(bytes: Bytes) -> Option<Self> {
         let bytes = MembershipBytes::decode(bytes).ok()?;
         let decoded = Self {
@@ -127,7 +127,7 @@ impl Membership {
         }
     }
 
-    /// What this change makes of it, or why it may not be.
+    /// The membership after `change`, or why the change is invalid.
     pub(crate) fn after(&self, change: &Change) -> Result<Self, Refusal> {
         let mut next = self.clone();
         if change.0.is_empty() {
@@ -148,7 +148,7 @@ impl Membership {
         if next == *self {
             return Err(Refusal::NothingNew);
         }
-        // The library makes everything joint that is more than one change.
+        // raft-rs uses joint consensus whenever there is more than one change.
         if next.voters != self.voters || change.0.len() > 1 {
             next.outgoing.clone_from(&self.voters);
         }
@@ -185,11 +185,11 @@ fn replicas(numbers: &[u64]) -> BTreeSet<ReplicaId> {
     numbers.iter().copied().map(ReplicaId).collect()
 }
 
-/// What an entry of kind *configuration* asks for; nothing: that the change under way is done.
+/// The contents of a *configuration* entry. An empty list leaves the joint configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Change(pub(crate) Vec<MemberChange>);
 
-/// A change as it stands in an entry.
+/// The encoding of a change in an entry.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct ChangeBytes {
     #[prost(int32, tag = "1")]
@@ -214,7 +214,7 @@ const TRANSITION_SIMPLE: i32 = 0;
 const TRANSITION_JOINT: i32 = 2;
 
 impl Change {
-    /// Its bytes; `joint`: it goes through a joint membership.
+    /// Encodes the change and whether it enters a joint configuration.
     pub(crate) fn encode(&self, joint: bool) -> Bytes {
         let one = |change: &MemberChange| {
             let (kind, replica) = match *change {
@@ -228,7 +228,7 @@ impl Change {
         Bytes::from(ChangeBytes { transition, changes: self.0.iter().map(one).collect() }.encode_to_vec())
     }
 
-    /// From an entry's bytes, with whether it goes through a joint membership.
+    /// Decodes a change and whether it enters a joint configuration.
     pub(crate) fn decode(bytes: &Bytes) -> Option<(Self, bool)> {
         let bytes = ChangeBytes::decode(bytes.clone()).ok()?;
         let one = |change: &OneChangeBytes| {
@@ -246,7 +246,7 @@ impl Change {
         changes.filter(|_| known).map(|changes| (Self(changes), bytes.transition == TRANSITION_JOINT))
     }
 
-    /// As raft-rs takes it.
+    /// Converts to the raft-rs type.
     pub(crate) fn of_library(&self, joint: bool) -> ConfChangeV2 {
         let one = |change: &MemberChange| {
             let (kind, replica) = match *change {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_becomes_a_learner_is_one_when_the_change_is_done() {
+    fn demoted_voter_becomes_a_learner_when_the_joint_change_ends() {
         let three = Membership::of_voters([1, 2, 3].map(ReplicaId));
         let joint = three.after(&Change(vec![Learner(ReplicaId(3))])).expect("it may be");
         assert_eq!((&joint.learners, &joint.learners_next), (&set(&[]), &set(&[3])));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_come_and_go_in_one_step_and_the_last_voter_stays() {
+    fn learners_change_in_one_step_and_the_last_voter_cannot_be_removed() {
         let one = Membership::of_voters([ReplicaId(1)]);
         assert!(one.is_only_voter(ReplicaId(1)));
         let two = one.after(&Change(vec![Learner(ReplicaId(2))])).expect("it may be");
@@ -311,13 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_reads_as_it_was_written_and_as_the_library_writes_it() {
+    fn change_round_trips_and_matches_the_raft_rs_encoding() {
         use protobuf::Message as _;
         let change = Change(vec![Voter(ReplicaId(4)), Learner(ReplicaId(3)), Remove(ReplicaId(1))]);
         for joint in [true, false] {
             let bytes = change.encode(joint);
             let library = change.of_library(joint).write_to_bytes().expect("it can be written");
-            // The library writes a field that is zero, or leaves it out: it reads both.
+            // raft-rs may write or omit a zero field, and reads both forms.
             assert_eq!(Change::decode(&library.into()), Some((change.clone(), joint)));
             assert_eq!(Change::decode(&bytes), Some((change.clone(), joint)));
         }
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_membership_is_does_not_decode() {
+    fn invalid_membership_does_not_decode() {
         let nobody = Membership::default();
         assert_eq!(Membership::decode(nobody.encode()), None);
         let twice = Membership { learners: set(&[1]), ..Membership::of_voters([ReplicaId(1)]) };

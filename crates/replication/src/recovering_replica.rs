@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn doubt_is_ended_before_and_after_a_start_has_taken_it_up_and_nothing_else_changes() {
+    fn recovery_can_be_ended_before_or_after_a_restart_without_other_changes() {
         let sure = Some(Record::State { group: GROUP, state: state(UnverifiedTail::default()) });
         assert_eq!(ended(0, LogId::default(), Tail::Cut), sure);
         assert_eq!(ended(LAST.term, LogId::default(), Tail::Whole), sure);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_that_it_lacks_something_keeps_its_doubt() {
+    fn recovery_cannot_be_ended_below_the_floor() {
         assert_eq!(ended(LAST.term, LogId { index: LAST.index + 1, ..LAST }, Tail::Cut), None);
     }
 }

@@ -23,32 +23,31 @@ impl ReplicaId {
     }
 }
 
-/// Where an entry stands in the log, and in which leadership it was proposed. Ordered as logs are:
-/// by term first.
+/// An entry's term and index, ordered by term first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LogId {
-    /// The leadership that proposed it.
+    /// The term in which it was proposed.
     pub term: u64,
     /// Its position, from 1, without gaps.
     pub index: u64,
 }
 
-/// What all entries up to one have come to.
+/// A digest of the state after applying a prefix of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sum {
-    /// The last of them. All replicas say it for the same ones.
+    /// The last applied index. All replicas report at the same indexes.
     pub upto: u64,
-    /// Made of all that the caller holds by then, so the same wherever they were applied rightly.
+    /// A hash of the caller's whole state, equal on all correct replicas.
     pub value: u64,
 }
 
-/// How a group is set up. The same on all its replicas, apart from `group.replica`.
+/// A group's configuration. The same on all replicas, except for `group.replica`.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Which group, and which replica of it this is.
+    /// Identifies the group and this replica.
     pub group: GroupKey,
-    /// The first voters of the group. A replica that is none of them joins: it becomes a member when
-    /// its log says so. Used when the replica is created; later its own log says.
+    /// The initial voters, used only when the replica is created; afterwards its log defines the membership. A replica
+    /// not listed here joins when a log entry adds it.
     pub voters: Vec<ReplicaId>,
     /// Minimum ticks without a leader before an election. Each attempt draws its timeout from `election_ticks
     /// + 1 ..= 2 * election_ticks`.
@@ -57,8 +56,8 @@ pub struct Config {
     pub heartbeat_ticks: u32,
     /// Ticks without a request before a leader lets its group go idle.
     pub doze_ticks: u32,
-    /// Whether others may vote by now although its own log does not say so, as that of an older copy would not. An only
-    /// voter then listens for a leader before it elects itself.
+    /// Whether there may be voters that this log does not list, as after a restore from an older copy. A sole voter
+    /// then waits for a leader before it elects itself.
     pub may_have_company: bool,
     /// Seed of the election timeouts: the same seed and replica draw the same numbers.
     pub seed: u64,
@@ -67,7 +66,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The usual settings for a group.
+    /// The default settings for a group.
     pub fn new(group: GroupKey, voters: Vec<ReplicaId>) -> Self {
         let (election_ticks, heartbeat_ticks, doze_ticks) = (10, 2, 30);
         Self {
@@ -83,7 +82,7 @@ impl Config {
     }
 }
 
-/// Sizes that bound memory and messages; each is at least one entry whatever it says.
+/// Sizes that bound memory and messages. Each allows at least one entry, whatever its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of one proposal; a larger one is refused.
@@ -118,7 +117,7 @@ impl Default for Limits {
     }
 }
 
-/// Everything that can happen to a group, apart from a proposal.
+/// Every input to a group except proposals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// One unit of time has passed. A single-voter group needs no ticks, and an idle group few.
@@ -126,11 +125,11 @@ pub enum Input {
     /// A node connected or disconnected. Wakes an idle replica, so that it detects a failed leader at normal
     /// speed.
     Stir,
-    /// Bytes of an [`Outgoing`] of another replica; they are validated before they count.
+    /// Another replica's [`Outgoing`] message. It is validated before use.
     Message {
-        /// Who sent it, as the connection knows.
+        /// The sender, as identified by the connection.
         from: ReplicaId,
-        /// The bytes, as they came.
+        /// The message as received.
         bytes: Bytes,
     },
     /// The records of this [`Output`] and of all before it are durable. Late and cumulative is fine.
@@ -140,56 +139,56 @@ pub enum Input {
     },
     /// Try to become leader now.
     Campaign,
-    /// The caller needs no entry up to and including this index any more. Entries go when every
-    /// member has them durably, or when too many are held, so it may have to be said again later.
+    /// The caller no longer needs entries up to this index. They are dropped once every member has them durably or too
+    /// many are retained, so the request may have to be repeated.
     Compact {
-        /// The last index that may go.
+        /// The last index that may be compacted.
         upto: u64,
     },
-    /// A state leaves for a member. The leader keeps the entries after it until that has them: however long the way
-    /// takes, the state is not too old when it arrives.
+    /// A snapshot transfer to a member has started. The leader retains later entries until the member has them, so that
+    /// a slow snapshot is still usable on arrival.
     Carrying {
         to: ReplicaId,
-        /// The last index in the state.
+        /// The snapshot's last index.
         upto: u64,
     },
     /// Requests the index that a linearizable read must wait for. A follower forwards it to its leader. The
     /// response is [`Event::ReadReady`]; there is none if the leader steps down first.
     ReadIndex {
-        /// The caller's own mark, not used twice.
+        /// A unique id chosen by the caller.
         id: u64,
     },
-    /// The same, answered with a later heartbeat: nobody waits for it.
+    /// Like [`Input::ReadIndex`], but not urgent: a later heartbeat confirms it.
     AskHowFar {
-        /// As above.
+        /// A unique id chosen by the caller.
         id: u64,
     },
-    /// Hand leadership to this voter.
+    /// Transfers leadership to a voter.
     TransferTo {
-        /// The voter that shall lead.
+        /// The transfer target.
         replica: ReplicaId,
     },
-    /// Change who takes part, all of it in one step. Refused where it cannot be begun; done when
-    /// [`Event::Members`] says so and the membership is not joint.
+    /// Applies these membership changes atomically, or is rejected if they cannot start. Complete when
+    /// [`Event::Members`] reports a membership that is not joint.
     ChangeMembers(Vec<MemberChange>),
-    /// The caller has the state as of this position of another replica, durably and apart from its
-    /// own: it takes the place of this replica's log. [`Event::Installed`] says when it does; until
-    /// then the caller's own state is the one that counts, after a crash too unless the log is
-    /// compacted beyond it. A refused state is of no use any more, but for want of a leader; the
-    /// leader hears how far this log is.
+    /// Replaces the log with a snapshot that the caller has staged durably, separately from its own state.
+    ///
+    /// The caller's own state stays authoritative until [`Event::Installed`], even after a crash, unless the log is
+    /// compacted beyond it. A rejected snapshot is useless unless only a leader was missing. The leader is sent this
+    /// log's position.
     Install {
-        /// The last entry in that state.
+        /// The snapshot's last entry.
         id: LogId,
-        /// Who took part as of that position.
+        /// The membership at that entry.
         membership: Membership,
     },
-    /// The caller has applied committed entries, and this is what they have come to. The others hear of
-    /// it; [`Event::Differs`] says if it is wrong.
+    /// The digest of the caller's state after applying committed entries. It is sent to the other replicas;
+    /// [`Event::Differs`] reports if it is wrong.
     Applied(Sum),
 }
 
 impl Input {
-    /// Whether ticks may matter soon; of messages their content says it.
+    /// Whether this input wakes an idle replica. For messages, their content decides separately.
     pub(crate) fn is_use(&self) -> bool {
         match self {
             Self::Campaign | Self::TransferTo { .. } | Self::ChangeMembers(_) | Self::Install { .. } => true,
@@ -201,23 +200,22 @@ impl Input {
     }
 }
 
-/// What the caller has to do now. Parts that may be done at once are in it; parts that must wait
-/// for the disk come in a later `Output`.
+/// Work that the caller can do now. Anything that must wait for a sync comes in a later `Output`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Output {
-    /// To be given back in [`Input::Persisted`] when `records`, and those of every output before, are
-    /// durable. An output without records has the number of the one before it.
+    /// Pass this to [`Input::Persisted`] once `records` and those of all earlier outputs are durable. An output without
+    /// records repeats the previous number.
     pub number: u64,
-    /// To the WAL, in this order, after the records of all outputs before.
+    /// Append to the WAL in this order, after the records of all earlier outputs.
     pub records: Vec<Record>,
     /// `records` contain entries, a vote or a new term, and should be synced now. Otherwise they can wait for
     /// the next sync.
     pub urgent: bool,
-    /// What [`Input::Persisted`] has to mean for `records`.
+    /// The durability that `records` need before [`Input::Persisted`].
     pub proof: SyncLevel,
-    /// May leave at once: nothing in them depends on `records`. May be lost, doubled, reordered.
+    /// Independent of `records`, so they can be sent at once. They may be lost, duplicated or reordered.
     pub messages: Vec<Outgoing>,
-    /// In order. Do not depend on `records` either.
+    /// Handle in order. Also independent of `records`.
     pub events: Vec<Event>,
 }
 
@@ -236,47 +234,46 @@ pub enum SyncLevel {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outgoing {
     pub to: ReplicaId,
-    /// For [`Input::Message`] over there.
+    /// The payload of the receiver's [`Input::Message`].
     pub bytes: Bytes,
 }
 
-/// What a group tells its caller.
+/// A notification from a group to its caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// These entries are committed for ever and durable on this replica; contiguous with the last.
+    /// These entries are committed and durable on this replica. They directly follow the previous batch.
     Committed(Vec<CommittedEntry>),
     /// This replica leads and may propose: the empty entry of its own term is committed, and
-    /// everything before it has been given out in `Committed`.
+    /// all earlier entries have been emitted in `Committed`.
     Established {
         /// The term of this leadership.
         term: u64,
     },
-    /// The leadership that was established has ended. What it proposed may or may not come out in
-    /// a later `Committed`; such an entry is then to be taken as anybody's.
+    /// This replica is no longer the established leader. Its pending proposals may still appear in a later `Committed`,
+    /// and must then be treated like any other leader's.
     Deposed,
-    /// Who leads, as far as this replica knows.
+    /// The current leader, if known.
     LeaderIs(Option<ReplicaId>),
     /// Answer to [`Input::ReadIndex`]: a state that has applied `index` is fresh enough.
     ReadReady {
-        /// The caller's mark.
+        /// The request's id.
         id: u64,
         /// Apply up to here, then read.
         index: u64,
     },
-    /// A change of members counts from this entry on, which came out in `Committed`.
+    /// A membership change takes effect at this entry, which was emitted in `Committed`.
     Members {
         index: u64,
-        /// Who takes part now.
+        /// The new membership.
         membership: Membership,
     },
-    /// The state of [`Input::Install`] has taken the log's place, durably: the next entry in
-    /// `Committed` follows it.
+    /// The snapshot from [`Input::Install`] has durably replaced the log. The next entry in `Committed` follows it.
     Installed {
-        /// The last entry in it.
+        /// The snapshot's last entry.
         id: LogId,
     },
-    /// A majority of the voters have come to something else than this replica ([`Input::Applied`]): its
-    /// state must not be used any more.
+    /// A majority of the voters agree on a different digest ([`Input::Applied`]). This replica's state must no longer
+    /// be used.
     Differs {
         /// [`Sum::upto`].
         upto: u64,
@@ -286,15 +283,15 @@ pub enum Event {
 /// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedEntry {
-    /// Where it stands.
+    /// Its term and index.
     pub id: LogId,
-    /// What it is.
+    /// Whether it is a command or one of Raft's own entries.
     pub kind: EntryKind,
     /// The proposed bytes; empty for the other kinds.
     pub data: Bytes,
 }
 
-/// What an entry is for.
+/// The type of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
     /// A command proposed by the caller.
@@ -305,12 +302,12 @@ pub enum EntryKind {
     Configuration,
 }
 
-/// What a replica is at the moment.
+/// A replica's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether an election could be won, without disturbing anybody.
+    /// Runs a pre-vote, which does not disrupt other replicas.
     PreCandidate,
     /// Asks for votes.
     Candidate,

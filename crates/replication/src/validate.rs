@@ -12,23 +12,23 @@ use crate::error::Refusal;
 use crate::log_store::LogStore;
 use crate::wire::{Incoming, Kind};
 
-/// The library's mark of a campaign that a leader asked for.
+/// The context with which raft-rs marks a campaign started by a leadership transfer.
 const CONTEXT_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// How far a peer's term may be ahead of ours: more elections than a group will ever hold.
 const TERM_LEAP_MAX: u64 = 1 << 32;
 
-/// What to do with a message that passed.
+/// How to handle a valid message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Let it count.
+    /// Pass it to raft-rs.
     Take,
-    /// It is late and says nothing new; forget it.
+    /// Drop it as outdated.
     Stale,
 }
 
-/// Checks a message against what this replica knows. `vote_is_durable`: no change of term or vote,
-/// and no entry, waits for the disk.
+/// Validates a message against this replica's state. `vote_is_durable` means that no term, vote or entry is waiting for
+/// a sync.
 pub(crate) fn check(
     raft: &Raft<LogStore>,
     incoming: &Incoming,
@@ -65,7 +65,7 @@ fn known_sender(raft: &Raft<LogStore>, incoming: &Incoming) -> Result<(), Refusa
     if message.from == raft.id || (answers && raft.prs().get(message.from).is_none()) {
         return Err(Refusal::UnknownSender);
     }
-    // No correct replica is this far ahead; taken, it would leave no room for elections.
+    // No correct replica is this far ahead, and adopting the term would leave too few for later elections.
     require(message.term > 0 && message.term <= raft.term + TERM_LEAP_MAX, "term")
 }
 
@@ -73,7 +73,7 @@ fn require(holds: bool, field: &'static str) -> Result<(), Refusal> {
     if holds { Ok(()) } else { Err(Refusal::Field(field)) }
 }
 
-/// There is one leader a term, so nobody else may speak as one.
+/// A term has one leader, so leader messages from any other replica are rejected.
 fn from_the_leader(raft: &Raft<LogStore>, message: &Message) -> Result<(), Refusal> {
     let contested = message.term == raft.term
         && (raft.state == StateRole::Leader || (raft.leader_id != 0 && raft.leader_id != message.from));
@@ -93,8 +93,8 @@ fn append(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, Refusal> 
     }
     from_the_leader(raft, message)?;
     let committed = raft.raft_log.committed;
-    // A leader has everything that is committed, and terms never fall along a log. Below the commit the library
-    // compares nothing, and would acknowledge entries that this replica does not have.
+    // A leader has all committed entries, and terms never decrease along a log. raft-rs compares nothing below the
+    // commit index, and would acknowledge entries that this replica lacks.
     let committed_term = raft.raft_log.term(committed).unwrap_or(0);
     let contradicts = |(index, term): (u64, u64)| {
         (index >= committed && term < committed_term) || (index <= committed && term > committed_term)
@@ -117,8 +117,8 @@ fn append_response(raft: &Raft<LogStore>, message: &Message) -> Result<Verdict, 
         return Ok(Verdict::Take);
     }
     require(message.reject_hint <= last, "reject_hint")?;
-    // In this term the follower has already confirmed more than it now says it lacks: the message
-    // is late. Taken, it would send the leader back below what it may have compacted.
+    // The rejection is stale if the follower has acknowledged more in this term. Accepting it would rewind the leader
+    // to entries that it may have compacted.
     let matched = raft.prs().get(message.from).map_or(0, |progress| progress.matched);
     Ok(if message.reject_hint < matched { Verdict::Stale } else { Verdict::Take })
 }
@@ -144,7 +144,7 @@ fn vote_response(
 ) -> Result<Verdict, Refusal> {
     require(message.commit_term <= message.term, "commit_term")?;
     require(message.reject || message.term <= raft.term, "term")?;
-    // Our request leaves after our own vote is durable, so an answer before that answers nothing.
+    // Vote requests are sent only once our own vote is durable, so an earlier response is invalid.
     let ours = raft.state == StateRole::Candidate && message.term == raft.term;
     require(!ours || vote_is_durable, "term")?;
     Ok(Verdict::Take)

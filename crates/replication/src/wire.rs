@@ -18,7 +18,7 @@ const VERSION: u32 = 1;
 /// No index or term of a correct replica comes near this; sums of two stay in range.
 pub(crate) const POSITION_MAX: u64 = 1 << 62;
 
-/// How soon a read is to be answered.
+/// The urgency of a read index request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Haste {
     /// A caller is waiting.
@@ -27,7 +27,7 @@ pub(crate) enum Haste {
     None,
 }
 
-/// A message as it travels.
+/// A message in wire format.
 #[expect(clippy::struct_excessive_bools, reason = "the form on the wire")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Envelope {
@@ -66,7 +66,7 @@ pub(crate) struct Envelope {
     /// From a leader: every voter has the log up to this index, marked durable.
     #[prost(uint64, tag = "16")]
     pub(crate) all_matched: u64,
-    /// Of a vote: who gives it may have lost what it acknowledged.
+    /// In a vote: the voter may have lost acknowledged entries.
     #[prost(bool, tag = "17")]
     pub(crate) recovering: bool,
     /// From a follower: a durability marker covers its log up to this index.
@@ -75,7 +75,7 @@ pub(crate) struct Envelope {
     /// [`Sum::value`] of the entries up to `index`.
     #[prost(fixed64, tag = "19")]
     pub(crate) sum: u64,
-    /// Of a read: what the replica that asks calls it.
+    /// In a read: the requester's id for it.
     #[prost(fixed64, tag = "20")]
     pub(crate) read: u64,
     /// From a leader: every non-witness voter has the log up to this index, marked durable.
@@ -84,16 +84,15 @@ pub(crate) struct Envelope {
     /// From a leader: the group may go idle. From a follower: this replica is idle.
     #[prost(bool, tag = "22")]
     pub(crate) dozes: bool,
-    /// Of a read: a later heartbeat is soon enough.
+    /// In a read: it can wait for a later heartbeat.
     #[prost(bool, tag = "23")]
     pub(crate) later: bool,
-    /// From a witness: it is full, but for its reserve.
+    /// From a witness: it is full except for its reserve.
     #[prost(bool, tag = "24")]
     pub(crate) full: bool,
 }
 
-/// The kinds of messages that replicas exchange. Snapshots and forwarded proposals are not among them, and
-/// reads are forwarded in our own words.
+/// Message types. Snapshots and forwarded proposals are excluded, and forwarded reads use this crate's own types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Kind {
@@ -107,11 +106,11 @@ pub(crate) enum Kind {
     PreVote = 7,
     PreVoteResponse = 8,
     TimeoutNow = 9,
-    /// Not of raft-rs, as all below.
+    /// This and the following types bypass raft-rs.
     Sum = 10,
-    /// To the leader: how far must one see the log now?
+    /// A read index request to the leader.
     AskRead = 11,
-    /// ... up to `index`.
+    /// The response, with the read index in `index`.
     ReadReady = 12,
 }
 
@@ -147,7 +146,7 @@ impl Kind {
     }
 }
 
-/// What a message says besides what the library knows of.
+/// Message fields that raft-rs does not have.
 #[expect(clippy::struct_excessive_bools, reason = "the form on the wire")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Extra {
@@ -195,18 +194,18 @@ pub(crate) fn encode(group: GroupKey, message: &Message, extra: Extra) -> Option
     Some(Bytes::from(envelope.encode_to_vec()))
 }
 
-/// The bytes that tell another replica of `group` a sum.
+/// Encodes a state digest for another replica of `group`.
 pub(crate) fn encode_sum(group: GroupKey, to: ReplicaId, Sum { upto, value }: Sum) -> Bytes {
     encode_own(group, to, Envelope { kind: Kind::Sum.into(), index: upto, sum: value, ..Envelope::default() })
 }
 
-/// The bytes that ask the leader of `group` how far a read must see.
+/// Encodes a read index request to the leader of `group`.
 pub(crate) fn encode_ask_read(group: GroupKey, to: ReplicaId, read: u64, haste: Haste) -> Bytes {
     let later = haste == Haste::None;
     encode_own(group, to, Envelope { kind: Kind::AskRead.into(), read, later, ..Envelope::default() })
 }
 
-/// The bytes that answer it.
+/// Encodes a read index response.
 pub(crate) fn encode_read_ready(group: GroupKey, to: ReplicaId, read: u64, index: u64) -> Bytes {
     encode_own(group, to, Envelope { kind: Kind::ReadReady.into(), read, index, ..Envelope::default() })
 }
@@ -223,7 +222,7 @@ fn encode_own(group: GroupKey, to: ReplicaId, says: Envelope) -> Bytes {
     Bytes::from(envelope.encode_to_vec())
 }
 
-/// What another replica says that is meant for this one.
+/// A decoded message addressed to this replica.
 #[derive(Debug, Clone)]
 pub(crate) enum Heard {
     Consensus(Incoming),
@@ -241,26 +240,26 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// Where it asks for a vote: the last entry of who asks.
+    /// The candidate's last entry, if this is a vote or pre-vote request.
     pub(crate) fn candidacy(&self) -> Option<LogId> {
         let last = LogId { term: self.message.log_term, index: self.message.index };
         matches!(self.kind, Kind::Vote | Kind::PreVote).then_some(last)
     }
 }
 
-/// Whether a message between replicas tells its receiver to take the lead. One that should not lead may drop it: the
-/// leader goes on after an election's time.
+/// Whether a message transfers leadership to its receiver. A replica that should not lead may drop it; the leader
+/// resumes after an election timeout.
 pub fn is_hand_over(message: &Bytes) -> bool {
     KindOnly::decode(message.as_ref()).is_ok_and(|only| only.kind == i32::from(Kind::TimeoutNow))
 }
 
-/// Whether a message between replicas may go before those of its group that wait to be sent. Any order is safe, but an
-/// append that comes before its time has entries sent twice.
+/// Whether a message may overtake its group's queued messages. Any order is safe, but an out-of-order append causes
+/// retransmission.
 pub fn may_overtake(message: &Bytes) -> bool {
     KindOnly::decode(message.as_ref()).is_ok_and(|only| only.kind != i32::from(Kind::Append))
 }
 
-/// An [`Envelope`] whose entries are passed over.
+/// An [`Envelope`] decoded without its entries.
 #[derive(prost::Message)]
 struct KindOnly {
     #[prost(int32, tag = "6")]
@@ -357,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn message_arrives_as_it_was_sent() {
+    fn message_round_trips() {
         let extra = Extra {
             all_matched: 3,
             recovering: true,
@@ -375,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn sum_arrives_as_it_was_sent() {
+    fn digest_round_trips() {
         let sent = Sum { upto: 4_096, value: u64::MAX };
         let bytes = encode_sum(group(2), ReplicaId(1), sent);
         let Heard::Sum(sum) = decode(group(1), ReplicaId(2), bytes).unwrap() else { panic!("it is a sum") };
@@ -383,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn read_is_asked_for_and_answered_as_it_was_sent() {
+    fn read_index_request_and_response_round_trip() {
         let asked = encode_ask_read(group(2), ReplicaId(1), u64::MAX, Haste::None);
         let heard = decode(group(1), ReplicaId(2), asked).unwrap();
         assert!(matches!(heard, Heard::AskRead { read: u64::MAX, haste: Haste::None }), "{heard:?}");
@@ -409,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_positions_are_refused() {
+    fn out_of_range_positions_are_rejected() {
         let mut message = append();
         message.term = u64::MAX;
         let bytes = encode(group(2), &message, Extra::default()).unwrap();

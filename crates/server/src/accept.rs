@@ -10,18 +10,18 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How long what was sent may wait for the other side to take it. Who reads nothing does not keep its place.
+/// How long sent data may stay undelivered, so that a client that stops reading loses its connection slot.
 #[cfg(target_os = "linux")]
 const READ_WAIT: Duration = Duration::from_secs(60);
 /// How long accepting pauses when the system has no descriptors or memory for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who comes to a listener. Where descriptors run short, each leaves some to the next, and the last to files.
+/// The kind of listener. When descriptors run short, each leaves a reserve for the next, and the last for files.
 #[derive(Debug, Clone, Copy)]
 pub enum Callers {
     /// Workers and clients.
     Grpc,
-    /// Operators among them.
+    /// HTTP clients, including operators.
     Http,
     /// Other nodes.
     Peers,
@@ -45,7 +45,7 @@ impl Callers {
     }
 }
 
-/// The next connection, and its permit, to be held as long as it lives.
+/// Accepts the next connection. Hold its permit for the connection's lifetime.
 pub async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
@@ -55,7 +55,7 @@ pub async fn accept(
     loop {
         match listener.accept().await.and_then(|(stream, _)| callers.admit(stream)) {
             Ok(stream) => {
-                // Small answers must not wait for a second packet; failing to say so costs time only.
+                // Do not delay small responses. Failing to set the option costs only latency.
                 let _unset = stream.set_nodelay(true);
                 #[cfg(target_os = "linux")]
                 let _unset = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(READ_WAIT));

@@ -87,7 +87,7 @@ mod tests {
     use crate::config::{Loader, Profile};
 
     #[test]
-    fn a_certificate_is_warned_of_a_month_before_it_ends() {
+    fn certificate_warns_a_month_before_expiry() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         let day = |day: u64| Duration::from_secs(86_400 * day);
         metrics.certificates.ends(Certificate::Node, Some(day(1_000)));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_node_has_nothing_to_say_and_a_poisoned_open_one_has() {
+    fn conditions_are_reported_for_a_poisoned_exposed_node_but_not_a_healthy_one() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         let safe = Loader::new(Profile::Serve).load().expect("defaults load").config;
         assert_eq!(standing(&safe, &metrics), []);

@@ -9,7 +9,7 @@ pub fn encode(bytes: &[u8]) -> String {
     String::from_utf8(digits).expect("digits are ASCII")
 }
 
-/// 32 digits that go with these bytes alone. .NET reads them as a GUID.
+/// Derives a 32-digit hex id from these bytes. .NET parses it as a GUID.
 pub fn id_of(bytes: &[u8]) -> String {
     encode(&blake3::hash(bytes).as_bytes()[..16])
 }

@@ -1,6 +1,6 @@
-//! One running node: runs the machines over their logs, and performs effects.
+//! A running node: drives the state machines from their logs, and executes their effects.
 //!
-//! Not here: anything that must be the same on all replicas (`engine` decides that), and listeners (`ingress`).
+//! Logic that must be identical on all replicas is in `engine`, and the listeners are in `ingress`.
 
 pub mod accept;
 pub mod admin;

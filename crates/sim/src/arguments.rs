@@ -148,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_is_one_seed() {
+    fn seed_option_runs_exactly_one_seed() {
         let arguments = parse("--seed 7 --voters 3").unwrap();
         assert_eq!((arguments.first_seed(), arguments.seed_count()), (7, 1));
         assert_eq!(arguments.shapes(&[]), [Shape::Voters(3)]);
     }
 
     #[test]
-    fn time_adds_seeds_and_takes_none_away() {
+    fn time_budget_only_adds_seeds() {
         let wants = |line, seed, second| parse(line).unwrap().wants(seed, Duration::from_secs(second), false);
         let timed = "--from 5 --seeds 10 --seconds 60";
         assert!(wants(timed, 14, 600) && wants(timed, 15, 59));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_arguments_are_rejected() {
         assert!(parse("--voters 2").is_err());
         assert!(parse("--seeds many").is_err());
         assert!(parse("--what").is_err());

@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread::{Builder, available_parallelism};
 
-/// As much as a program's first thread has: histories are walked deep.
+/// The same stack size as the main thread, because walking histories goes deep.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Does `work` for each of the rising numbers, which gives back why nothing further is worth while. The first number that
-/// did, and why.
+/// Runs `work` on the ascending `numbers` until it returns `Some`. Returns the lowest such number and its result.
 pub(crate) fn first<T: Send>(
     numbers: impl Iterator<Item = u64> + Send,
     work: impl Fn(u64) -> Option<T> + Sync,
@@ -22,7 +21,7 @@ pub(crate) fn first<T: Send>(
     let keep_on = || {
         loop {
             let Some(number) = numbers.lock().unwrap_or_else(PoisonError::into_inner).next() else { return };
-            // All that is below the first find is finished, since one of them may come before it.
+            // Finish all numbers below the first hit, because one of them may be a hit too.
             if number >= end.load(Ordering::Relaxed) {
                 return;
             }
@@ -37,7 +36,7 @@ pub(crate) fn first<T: Send>(
     };
     std::thread::scope(|scope| {
         for _ in 1..available_parallelism().map_or(1, usize::from) {
-            // Without a second thread it takes longer, and comes to the same.
+            // If spawning fails, the result is the same but takes longer.
             let _handle = Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, keep_on);
         }
         keep_on();
@@ -50,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_find_counts_whoever_is_quicker() {
+    fn lowest_hit_wins_regardless_of_timing() {
         for _ in 0..100 {
             let found = first(3..1_000, |number| (number % 7 == 0).then_some(number * 2));
             assert_eq!(found, Some((7, 14)));
@@ -59,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn every_number_has_its_turn() {
+    fn every_number_is_processed() {
         let sum = AtomicU64::new(0);
         assert_eq!(
             first(0..100, |number| (sum.fetch_add(number, Ordering::Relaxed) > 10_000).then_some(())),

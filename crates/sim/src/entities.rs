@@ -18,7 +18,7 @@ use prost::Message as _;
 use crate::violation::Violation;
 use crate::workers::token;
 
-/// Ledgers there are.
+/// Number of ledgers.
 pub const LEDGERS: u64 = 3;
 
 /// The id of a ledger.
@@ -26,13 +26,13 @@ pub fn ledger(number: u64) -> String {
     format!("@ledger@{number}")
 }
 
-/// Whether orchestrations lock ledgers that they have just sent something to, and messages between partitions are slow at
-/// times. Never where nodes are of an older edition at first (`workloads::auxiliary`).
+/// Whether orchestrations lock ledgers right after messaging them, with occasional delays between partitions. Never on
+/// seeds that start at an older cluster version (`workloads::auxiliary`).
 pub(crate) fn locks_race(seed: u64) -> bool {
     seed % 11 == 5
 }
 
-/// The input of an operation that adds.
+/// The input of an `add` operation.
 pub fn addition(sender: &str, number: u64, by: &str) -> String {
     format!("{sender} {number} {by}")
 }
@@ -41,7 +41,7 @@ pub fn addition(sender: &str, number: u64, by: &str) -> String {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ledger {
     inside: String,
-    /// The first thing that was wrong: invariant and what was seen.
+    /// The first anomaly: the invariant and the details.
     wrong: Option<(String, String)>,
     /// The last number of each sender.
     last: BTreeMap<String, u64>,
@@ -50,7 +50,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// From its text.
+    /// Parses the serialized state.
     pub fn parse(text: &str) -> Self {
         let mut ledger = Self::default();
         for line in text.lines() {
@@ -95,7 +95,7 @@ impl Ledger {
         self.totals.get(by).copied().unwrap_or(0)
     }
 
-    /// What was wrong, if anything.
+    /// Fails if the ledger has recorded an anomaly.
     pub fn check(&self) -> Result<(), Violation> {
         let Some((found, detail)) = &self.wrong else { return Ok(()) };
         let known = [IN_ORDER, ONE_HOLDER].into_iter().find(|known| known == found);
@@ -139,7 +139,7 @@ impl Ledger {
 const IN_ORDER: &str = "OperationsOnceAndInOrder";
 const ONE_HOLDER: &str = "OneHolder";
 
-/// A worker's answer to the first `taken` operations of a batch.
+/// A worker's result for the first `taken` operations of a batch.
 pub fn answer(batch: &Batch, epoch: Epoch, taken: usize) -> CompleteEntityBatch {
     let mut ledger = Ledger::parse(batch.state.as_deref().unwrap_or_default());
     for event in batch.operations.iter().take(taken) {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_notices_what_is_lost_doubled_or_done_by_two() {
+    fn ledger_detects_lost_duplicated_and_concurrent_operations() {
         let invariant = |operations: &[(&str, &str)]| after(operations).check().err().map(|it| it.invariant);
         assert_eq!(invariant(&[("add", "s 1 a"), ("add", "s 2 a"), ("add", "t 1 a")]), None);
         assert_eq!(invariant(&[("add", "s 1 a"), ("add", "s 1 a")]), Some(IN_ORDER));

@@ -34,18 +34,18 @@ pub(crate) fn play(seed: u64, marks: &mut Marks) -> Result<(), Violation> {
     alone.start().map(drop)
 }
 
-/// A disk, and what its log was given.
+/// A disk and the history of appends to its WAL.
 struct Alone<'a> {
     random: &'a SimEntropy,
     disk: SimDisk,
     workload: Workload,
-    /// What the log held at first, and after each append that it has kept.
+    /// The log's initial contents, then its contents after each surviving append.
     written: Vec<Model>,
     /// How many of these were durable.
     durable: usize,
     /// Where bits have flipped since the last start.
     flipped: Vec<String>,
-    /// Whether any ever has: then the log may refuse to open.
+    /// Whether any bit has ever flipped, in which case the log may refuse to open.
     has_rotted: bool,
 }
 
@@ -63,7 +63,8 @@ impl<'a> Alone<'a> {
         }
     }
 
-    /// The log, and the records that end what it has in quarantine. `None`: the node has to be replaced.
+    /// Opens the log, and returns it with the records that destroy its quarantined groups. `None` if the node must be
+    /// replaced.
     fn start(&mut self) -> Result<Option<(Wal, Vec<Record>)>, Violation> {
         let (mut log, mut found) = match Wal::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options())
         {
@@ -119,7 +120,7 @@ impl<'a> Alone<'a> {
         Ok(())
     }
 
-    /// In order, while idle, between two appends, or in the middle of one.
+    /// Stops cleanly, while idle, between two appends, or during one.
     fn end(&mut self, mut log: Wal) -> Result<(), Error> {
         match self.random.below(6) {
             0 => log.close(),
@@ -135,7 +136,8 @@ impl<'a> Alone<'a> {
         }
     }
 
-    /// Records of the groups whose bit is set in `busy`. Now and then one lets go of all that it has, as after a checkpoint.
+    /// Records for the groups whose bit is set in `busy`. Occasionally a group compacts its whole log, as after a
+    /// checkpoint.
     fn next_batch(&mut self, busy: u64) -> Vec<Record> {
         self.workload.model = self.written.last().cloned().unwrap_or_default();
         let mut batch = self.workload.next_batch();

@@ -19,11 +19,11 @@ use sim::{Failure, Options, run};
 
 use arguments::Arguments;
 
-/// With that of the system, a fifth of a run goes into it.
+/// The system allocator would take a fifth of the run time.
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// A seeded bug that takes more seeds than these is worth a note of the one that found it.
+/// If finding a seeded bug takes more seeds than this, the successful seed is worth recording.
 const SEARCH_LONG: u64 = 20;
 
 fn main() -> ExitCode {
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     if arguments.mutants { each_mutant(&arguments) } else { seeds(&arguments) }
 }
 
-/// What came of the runs so far.
+/// Totals of the runs so far.
 #[derive(Default)]
 struct Sum {
     marks: Marks,
@@ -40,7 +40,7 @@ struct Sum {
     simulated: u64,
 }
 
-/// Runs all seeds that were asked for; the first that fails is told.
+/// Runs the requested seeds and reports the first failure.
 fn seeds(arguments: &Arguments) -> ExitCode {
     let clock = platform::real::RealClock::new();
     let began = clock.monotonic();
@@ -98,13 +98,13 @@ fn per_second(count: u64, seconds: f64) -> f64 {
     count as f64 / seconds
 }
 
-/// Switches every seeded bug on in turn; each must be found within the seeds.
+/// Enables each seeded bug in turn; the requested seeds must detect every one.
 fn each_mutant(arguments: &Arguments) -> ExitCode {
     if cfg!(not(debug_assertions)) {
         eprintln!("a release build has no seeded bugs: use `cargo sim`");
         return ExitCode::from(2);
     }
-    // Many a seeded bug ends in an assertion; that is a find, not something to shout about.
+    // Many seeded bugs trigger an assertion. That counts as detection, so suppress the panic message.
     std::panic::set_hook(Box::new(|_| {}));
     let all = mutants::sought();
     let missed = Mutex::new(Vec::new());

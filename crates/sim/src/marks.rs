@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-/// How often each situation came up.
+/// How often each mark was reached.
 #[derive(Debug, Default, Clone)]
 pub struct Marks(BTreeMap<&'static str, u64>);
 
-/// Every situation that a full run of partitions alone has to reach.
+/// The marks that a full run of partition seeds must reach.
 pub const PARTITIONS: &[&str] = &[
     "process killed between two I/Os",
     "power cut of all nodes",
@@ -95,7 +95,7 @@ pub const PARTITIONS: &[&str] = &[
     "lease claimed for another owner",
 ];
 
-/// Those that take a whole cluster.
+/// The marks of cluster runs.
 pub const WHOLE: &[&str] = &[
     "members change while rows are on their way",
     "leader stopped for long",
@@ -149,7 +149,7 @@ pub const WHOLE: &[&str] = &[
     "wrong clock corrected by the seeds'",
 ];
 
-/// Those of backup runs.
+/// The marks of backup runs.
 pub const BACKUPS: &[&str] = &[
     "leader elected while frozen",
     "archive progress lost a race",
@@ -199,7 +199,7 @@ pub const FLAPPING: &[&str] = &[
     "policy holds the lease",
 ];
 
-/// Those of recovery runs.
+/// The marks of recovery runs.
 pub const RECOVERIES: &[&str] = &[
     "possible loss was real",
     "kept tail had been overwritten",
@@ -227,12 +227,12 @@ pub const RECOVERIES: &[&str] = &[
 ];
 
 impl Marks {
-    /// A situation came up.
+    /// Counts a mark once.
     pub fn reach(&mut self, mark: &'static str) {
         self.reach_times(mark, 1);
     }
 
-    /// A situation came up this often.
+    /// Adds `times` to a mark's count.
     pub fn reach_times(&mut self, mark: &'static str, times: u64) {
         if times > 0 {
             debug_assert!(
@@ -245,19 +245,19 @@ impl Marks {
         }
     }
 
-    /// Adds what another run has reached.
+    /// Adds another run's counts.
     pub fn add(&mut self, other: &Self) {
         for (mark, times) in &other.0 {
             *self.0.entry(mark).or_default() += times;
         }
     }
 
-    /// How often this one came up.
+    /// How often a mark was reached.
     pub fn reached(&self, mark: &str) -> u64 {
         self.0.get(mark).copied().unwrap_or(0)
     }
 
-    /// A line for each, in the order of the lists.
+    /// One line per mark, in list order.
     pub fn table(&self) -> String {
         let line = |mark: &&str| format!("{:>10}  {mark}\n", self.reached(mark));
         PARTITIONS

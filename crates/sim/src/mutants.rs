@@ -14,11 +14,11 @@ pub struct Mutant {
     pub name: &'static str,
 }
 
-/// What most seeds are run with.
+/// The shapes that most seeds run with.
 pub const PARTITIONS: &[Shape] = &[Shape::Voters(1), Shape::Voters(3)];
 
 impl Mutant {
-    /// What finds it.
+    /// The shapes that can detect this bug.
     pub fn shapes(&self) -> &'static [Shape] {
         if CLUSTERS.contains(&self.name) {
             &[Shape::Cluster]
@@ -65,8 +65,8 @@ pub fn all() -> Vec<Mutant> {
     all
 }
 
-/// Seeded bugs that few seeds find, and one that did. A change of what is simulated makes other runs of the seeds:
-/// the search then goes through all of them, and says which to write here.
+/// Seeded bugs that few seeds detect, each with one seed that does. If a simulator change invalidates it, the search
+/// tries all seeds and prints a replacement.
 const FOUND_BY: &[(&str, u64)] = &[
     ("pins-ignored", 9),
     ("unarchived-entries-compacted", 32),
@@ -109,7 +109,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("only-voter-listens-to-nobody", 354),
 ];
 
-/// Seeded bugs of what a catalog says and what follows from it, such as replicas that move: whole clusters find them.
+/// Seeded bugs in the catalog and what it controls, such as replica moves. They need a cluster run.
 const CLUSTERS: &[&str] = &[
     "replica-number-given-again",
     "lease-granted-before-all-are-raised",
@@ -174,7 +174,8 @@ const RECOVERIES: &[&str] = &[
     "sealed-table-deleted",
 ];
 
-/// Seeded bugs that sit in what is not simulated, such as routing, or what no run reaches: tests of their own crates play these.
+/// Seeded bugs in code that is not simulated, such as routing, or that no run reaches. Their own crates' tests detect
+/// them.
 const ELSEWHERE: &[&str] = &[
     // Found by the engine's simulation of concurrent transactions.
     "stale-process-commits",
@@ -193,7 +194,7 @@ const ELSEWHERE: &[&str] = &[
     "seed-set-reported-early",
 ];
 
-/// Switches one seeded bug on for this thread, and every other off.
+/// Enables one seeded bug for this thread and disables all others.
 #[cfg(debug_assertions)]
 pub fn set(mutant: Option<Mutant>) {
     let of = |of| mutant.filter(|mutant| mutant.of == of).map(|mutant| mutant.name);
@@ -206,7 +207,7 @@ pub fn set(mutant: Option<Mutant>) {
     server::partition::mutants::set(of("server"));
 }
 
-/// Switches nothing: this program was built without seeded bugs.
+/// Does nothing, because this build has no seeded bugs.
 #[cfg(not(debug_assertions))]
 pub fn set(_mutant: Option<Mutant>) {}
 

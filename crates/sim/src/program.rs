@@ -33,14 +33,14 @@ use crate::entities;
 /// Programs that others run as sub-orchestrations, by number. They run none themselves.
 pub const LIBRARY: &[&str] = &["a1", "t5 a2", "a1 c a1", "b a1 t3"];
 
-/// Sub-orchestrations that only some programs run: one that has to be fixed, one that is never
-/// done, and one that waits for one of these. Their numbers go on where [`LIBRARY`] ends.
+/// Special sub-orchestrations: one that fails until it is fixed, one that never finishes, and one that waits for the
+/// latter. They are numbered after [`LIBRARY`].
 const APART: &[&str] = &["a1 r", "w", "s5"];
 /// A child that fails until it is fixed.
 pub const FRAIL_CHILD: &str = "s4";
-/// A child with a child that is never done.
+/// A child whose own child never finishes.
 pub const ENDLESS_CHILD: &str = "s6";
-/// A child that is never done, of an execution that has gone on as new.
+/// A child that never finishes, started by an execution that then continues as new.
 pub const CHILD_LEFT_BEHIND: &str = "d5 c w";
 
 /// Wire numbers of `OrchestrationStatus`.
@@ -49,14 +49,14 @@ const CONTINUED_AS_NEW: i32 = 2;
 const FAILED: i32 = 3;
 const TERMINATED: i32 = 5;
 
-/// One word of a program.
+/// One step of a program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Word {
-    /// Activities at once.
+    /// This many parallel activities.
     Activities(u64),
     /// An activity that fails.
     Failing,
-    /// A timer of so many milliseconds.
+    /// A timer, in milliseconds.
     Timer(u64),
     /// Wait for an event of this name.
     Event(String),
@@ -72,19 +72,19 @@ pub enum Word {
     Call(u64),
     /// Call a ledger and do not wait.
     CallOnly(u64),
-    /// Use ledgers alone.
+    /// Use these ledgers in a critical section.
     Section(Vec<u64>),
     /// Lock a ledger until the end of the execution.
     Keep(u64),
     /// Continue as new with the rest.
     Again,
-    /// An activity that fails until the instance is fixed, and one beside it that is slower.
+    /// An activity that fails until the instance is fixed, in parallel with a slower one.
     Frail,
-    /// Wait for what never comes.
+    /// Wait for an event that never arrives.
     Never,
 }
 
-/// The words of a program. What is no word is left out: programs are our own.
+/// Parses a program. Invalid steps are skipped, because the simulator generates all programs.
 pub fn parse(text: &str) -> Vec<Word> {
     text.split_whitespace().filter_map(parse_word).collect()
 }
@@ -114,7 +114,7 @@ fn parse_word(word: &str) -> Option<Word> {
     })
 }
 
-/// The running sum.
+/// The running checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Sum(u64);
 
@@ -133,7 +133,7 @@ pub fn input(program: &str) -> String {
     format!("{:016x} {program}", Sum::START.0)
 }
 
-/// What an activity with this input answers; the worker may add a mark after `#`.
+/// An activity's result for this input. The worker may append a mark after `#`.
 pub fn activity_result(input: &str, is_mended: bool) -> Result<String, FailureDetails> {
     if input.starts_with("fail") || (input.starts_with("frail") && !is_mended) {
         return Err(FailureDetails::new("Simulated", format!("{input} fails")));
@@ -145,7 +145,7 @@ fn without_mark(result: &str) -> &str {
     result.split_once('#').map_or(result, |(result, _)| result)
 }
 
-/// What a program comes to, given the payloads its events bring, by name and in order.
+/// A program's expected output, given its event payloads by name and in order.
 pub fn expected(program: &str, events: &BTreeMap<String, Vec<String>>) -> String {
     let mut sum = Sum::START;
     let mut taken: BTreeMap<&str, usize> = BTreeMap::new();
@@ -190,7 +190,7 @@ pub fn additions(program: &str, ledger: u64) -> u64 {
     u64::try_from(parse(program).iter().filter(|word| adds(word)).count()).unwrap_or(0)
 }
 
-/// An entity's answer to a call that this execution did not make.
+/// An entity's reply to a call that this execution did not make, if any.
 pub fn unasked_reply(events: &[HistoryEvent]) -> Option<String> {
     let execution = Seen::of(events).execution;
     let request = |event: &HistoryEvent| match &event.kind {
@@ -205,12 +205,12 @@ fn library(number: usize) -> &'static str {
     LIBRARY.iter().chain(APART).nth(number).copied().unwrap_or("a1")
 }
 
-/// The inputs of what a frail step asks for.
+/// The activity inputs of a [`Word::Frail`] step.
 fn frail_inputs(sum: Sum) -> [String; 2] {
     [format!("frail {:x}", sum.0), format!("beside {:x}", sum.0)]
 }
 
-/// What the history says of the tasks that were asked for.
+/// The scheduled tasks and their outcomes, according to the history.
 #[derive(Debug, Default)]
 struct Seen<'a> {
     input: &'a str,
@@ -283,7 +283,7 @@ impl<'a> Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    /// A request is named by its execution and the action's id.
+    /// A request id consists of the execution id and the action's id.
     fn answered(&mut self, request: &str, outcome: &'a str) {
         if let Some(id) = request.rsplit('/').next().and_then(|id| id.parse().ok()) {
             self.outcomes.insert(id, outcome);
@@ -291,7 +291,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// One replay: what was asked for so far, and what is asked for now.
+/// One replay: the history so far and the new actions.
 struct Replay<'a> {
     seen: Seen<'a>,
     sum: Sum,
@@ -341,7 +341,7 @@ impl Replay<'_> {
         self.actions
     }
 
-    /// The outcomes of one word, or `None` while some are outstanding.
+    /// The outcomes of one step, or `None` while some are outstanding.
     fn step(&mut self, word: &Word) -> Option<Vec<String>> {
         match word {
             Word::Activities(count) => {
@@ -375,7 +375,7 @@ impl Replay<'_> {
             }
             Word::Frail => {
                 let outcomes = frail_inputs(self.sum).map(|input| self.activity(input));
-                // A failure is not waited out: what is beside it may be open still.
+                // Fail at once, even if the parallel activity is still running.
                 match outcomes.iter().flatten().any(|outcome| outcome == "failed") {
                     true => Some(vec!["failed".to_owned()]),
                     false => outcomes.into_iter().collect(),
@@ -413,7 +413,7 @@ impl Replay<'_> {
         entities::addition(self.seen.execution, *number, self.seen.instance)
     }
 
-    /// What names a request of ours.
+    /// The id of the next entity request.
     fn request(&self) -> String {
         format!("{}/{}", self.seen.execution, self.next_id)
     }
@@ -442,7 +442,7 @@ impl Replay<'_> {
         self.entity(EntityMessage::EntityLockRequested(request))
     }
 
-    /// Locks, enters all, stays a little, leaves all, unlocks.
+    /// Locks the ledgers, enters each, waits briefly, leaves each and unlocks.
     fn section(&mut self, ledgers: &[u64]) -> Option<Vec<String>> {
         let section = self.request();
         self.lock(ledgers)?;
@@ -486,7 +486,7 @@ impl Replay<'_> {
         }))
     }
 
-    /// Asks for a task where that has not been done, and says how it came out.
+    /// Schedules a task unless the history has it, and returns its outcome if known.
     fn task(&mut self, kind: ActionKind) -> Option<String> {
         let id = self.next_id;
         self.next_id += 1;
@@ -497,14 +497,13 @@ impl Replay<'_> {
     }
 }
 
-/// Whether these events of a first turn are those of an execution that went on as new, and bring
-/// external events along.
+/// Whether this first turn follows a continue-as-new that carried external events over.
 pub fn went_on_with_events(events: &[HistoryEvent]) -> bool {
     let seen = Seen::of(events);
     !seen.raised.is_empty() && !seen.input.starts_with(&format!("{:016x}", Sum::START.0))
 }
 
-/// What an orchestration says when it sends an event.
+/// The payload of an event that an orchestration sends.
 pub fn sent_payload(from: &str) -> String {
     format!("sent by {from}")
 }

@@ -26,22 +26,22 @@ use crate::violation::{self, Violation, require};
 use crate::whole;
 use crate::witness;
 
-/// For how long things go wrong.
+/// The length of the fault phase.
 const TROUBLE: Micros = 1_500 * MS;
-/// How long everything may take to end once they do not any more.
+/// The time allowed for all work to finish after the fault phase.
 pub(crate) const PEACE: Micros = 60_000 * MS;
 /// How long a partition may be without a leader once its node is gone and the others are reachable.
 const MISSED_WITHIN: Micros = 800 * MS;
-/// How often it is looked whether descendants have ended.
+/// The polling interval while waiting for descendants to end.
 const LOOK_EVERY: Micros = 200 * MS;
 
-/// Steps of the groups' log alone.
+/// Steps in the Raft-only simulation.
 const GROUP_STEPS: usize = 2_000;
 
-/// What takes part in a run.
+/// The kind of system that a run simulates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// Partitions alone, with so many replicas each.
+    /// Partitions without a control plane, with this many replicas each.
     Voters(u64),
     /// A rolling upgrade.
     Upgrade,
@@ -72,40 +72,40 @@ impl std::fmt::Display for Shape {
     }
 }
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     /// The seed.
     pub seed: u64,
-    /// What takes part.
+    /// The kind of system to simulate.
     pub shape: Shape,
     /// Keep every line of the trace.
     pub keep_trace: bool,
 }
 
-/// What a run has shown.
+/// The results of a run.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// Which rare situations came up.
+    /// The coverage marks reached.
     pub marks: Marks,
-    /// Depends on every line of the trace.
+    /// A hash of the whole trace.
     pub digest: u64,
-    /// Lines of the trace.
+    /// Number of trace lines.
     pub lines: u64,
-    /// The lines, where they were kept.
+    /// The trace, if it was kept.
     pub text: String,
     /// Simulated microseconds.
     pub time: Micros,
 }
 
-/// A run that found something.
+/// A run that violated an invariant.
 #[derive(Debug, Clone)]
 pub struct Failure {
     /// The violated invariant.
     pub violation: Violation,
     /// The simulated time of the violation.
     pub at: Micros,
-    /// The trace up to there.
+    /// The results and trace up to the violation.
     pub report: Report,
 }
 
@@ -136,7 +136,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     };
     match played {
         Ok(()) => Ok(report(&world)),
-        // Its rows are ahead of what is left of its log: it stays away until it is replaced.
+        // The replica's rows are ahead of its remaining log, so it stays down until it is replaced.
         Err(violation) if violation.invariant == violation::NOTICED => {
             world.marks.reach("rotted replica refused to open");
             Ok(report(&world))
@@ -145,7 +145,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     }
 }
 
-/// A world of partitions alone.
+/// A world without a control plane.
 fn partitions(options: Options, voters: u64) -> World {
     let setup = Setup {
         seed: options.seed,
@@ -175,7 +175,7 @@ fn report(world: &World) -> Report {
     }
 }
 
-/// The groups' log alone first, without rows and disks: many more elections for the same time.
+/// First simulates Raft without tables or disks, which covers many more elections in the same time.
 fn play_groups(setup: &Setup) -> Result<(), Violation> {
     let run = || {
         let mut groups = match setup.witness {
@@ -215,7 +215,7 @@ fn play(world: &mut World) -> Result<(), Violation> {
     if world.setup.voters == 1 { log_alone::play(world.setup.seed, &mut world.marks) } else { Ok(()) }
 }
 
-/// On some seeds a timer is due while its leader waits in vain for an heir. Nothing else happens that would remind of it.
+/// On some seeds a timer becomes due during a failing leadership transfer, with no later event to trigger it.
 fn timer_is_due_in_a_hand_over(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let Some(leader) = world.leader(partition).filter(|_| world.nodes.len() > 1 && world.setup.seed % 8 == 2)
@@ -249,7 +249,7 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     require(replaced, "LostLeaderIsMissed", || {
         format!("nobody leads since node {lost} is gone: {}", positions(world))
     })?;
-    // Until all are there again.
+    // Wait until all replicas are back.
     replicas_agree(world)
 }
 
@@ -271,7 +271,7 @@ fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// SteppingAsideEnds: the others elect where a leader steps aside; where they are too few, it leads again.
+/// SteppingAsideEnds: after a leader steps aside, the others elect a new one. If they lack a quorum, it leads again.
 fn leader_steps_aside(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let is_played = world.setup.seed % 16 == 8 && has_a_spare_voter(world, partition);
@@ -295,14 +295,14 @@ fn leader_steps_aside(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// Of two voters both are needed.
+/// A group of two voters needs both.
 fn has_a_spare_voter(world: &World, partition: PartitionId) -> bool {
     world.wanted.get(&partition).is_some_and(|wanted| wanted.len() > 2)
 }
 
-/// A bit of one node's disk flips while it is down: it is noticed, or it was none that mattered.
+/// Flips a bit on a stopped node's disk. It must be detected or harmless.
 fn damage(world: &mut World) -> Result<(), Violation> {
-    // An idle log has said how far it is durable; before that, the last append passes for a torn one.
+    // Wait for the idle WAL's durability marker. Before that, a corrupt last append looks like a torn write.
     world.run(world.now + 700 * MS, |_| false)?;
     if !world.has_vouched(0) {
         return Ok(());
@@ -332,7 +332,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
     })
 }
 
-/// What a damaged node may say; everything else is a lie.
+/// The only violations that a corrupt node may cause.
 const NOTICED: &[&str] = &["NodeOpens", "NothingHalts"];
 
 pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
@@ -340,7 +340,7 @@ pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     let ended = world.run(until, |world| world.clients.all_ended())?;
     require(ended, "EverythingEnds", || format!("still open: {}", world.clients.waiting().join(", ")))?;
-    // Descendants of what was ended end a little later.
+    // Descendants of a terminated instance end slightly later.
     while world.open_instances() > 0 {
         require(world.now < until + PEACE, "EverythingEnds", || {
             format!("{} descendants are still open", world.open_instances())
@@ -400,7 +400,7 @@ fn everything_is_told(world: &mut World) -> Result<(), Violation> {
         if !world.resend_letters() {
             return world.look_at_deliveries();
         }
-        // Until it is asked for, and begun.
+        // Wait until redelivery is requested and has started.
         world.run(world.now + LOOK_EVERY, |_| false)?;
         require(world.now < until, "EverythingIsTold", || "some letter stays".to_owned())?;
     }
@@ -422,8 +422,7 @@ pub(crate) fn positions(world: &World) -> String {
     world.nodes.iter().enumerate().flat_map(of_node).collect::<Vec<_>>().join("; ")
 }
 
-/// Every partition is led, has the members that it should have, and these are up and have committed
-/// the same.
+/// Whether every partition has a leader and its desired members, all running and at the same commit index.
 pub(crate) fn agreed(world: &World) -> bool {
     world.wanted.iter().all(|(partition, wanted)| {
         let core = |node: usize| {
@@ -433,7 +432,7 @@ pub(crate) fn agreed(world: &World) -> bool {
         let Some(leader) = world.leader(*partition).and_then(core) else { return false };
         let members = Membership::of_voters(wanted.iter().copied().map(ReplicaId));
         let node = |replica: &u64| usize::try_from(*replica % ReplicaId::WITNESSES_FROM).unwrap_or(1) - 1;
-        // A witness that is full takes no more until something is written again.
+        // A full witness accepts no more entries until the next write.
         let agrees =
             |core: &Partition| core.committed() == leader.committed() || !core.group().takes_commands();
         let all_agree = wanted.iter().all(|replica| core(node(replica)).is_some_and(agrees));

@@ -25,17 +25,17 @@ impl Trace {
         let _written = writeln!(self, "{line}");
     }
 
-    /// Depends on every byte of every line.
+    /// A hash of all lines.
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// How many lines there were.
+    /// Number of lines.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The lines, where they were kept.
+    /// The lines, if they were kept.
     pub fn text(&self) -> &str {
         self.kept.as_deref().unwrap_or_default()
     }

@@ -1,11 +1,11 @@
 //! An invariant violation, which ends the run.
 
-/// An invariant that does not hold, and what was seen.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// Its name; see the table in `checkers`.
     pub invariant: &'static str,
-    /// Both values.
+    /// The conflicting values.
     pub detail: String,
 }
 

@@ -15,11 +15,11 @@ use crate::faults::whole::{Of, plan, plan_without_catalog};
 use crate::scenario::{PEACE, everything_ends};
 use crate::violation::{Violation, require};
 
-/// For how long things go wrong.
+/// The length of the fault phase.
 const TROUBLE: Micros = 3_000 * MS;
-/// How often it is looked whether all is as the catalog says.
+/// The polling interval while waiting for convergence.
 const LOOK_EVERY: Micros = 100 * MS;
-/// For how long a catalog that is halted has stood still when the first client begins.
+/// How long the catalog is halted before the first client starts.
 const HALTED_BEFORE: Micros = 4 * LEASE;
 
 /// Whether a seed's catalog is halted. No auxiliary workload of a whole cluster has these seeds.
@@ -27,7 +27,7 @@ fn halts_catalog(seed: u64) -> bool {
     seed % 11 == 1
 }
 
-/// How many replicas the hub of a seed wants of each partition.
+/// This seed's replica count per partition.
 fn replicas(seed: u64) -> u64 {
     match SimEntropy::new(seed ^ 0x7265_706c_6963).below(24) {
         0 => 1,
@@ -39,14 +39,14 @@ fn replicas(seed: u64) -> u64 {
     }
 }
 
-/// A cluster of a seed, which has not come up yet.
+/// This seed's cluster, before bootstrap.
 pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     let random = SimEntropy::new(seed ^ 0x636c_7573_7465_7200);
     let nodes = 3 + random.below(if random.chance(600) { 3 } else { 7 });
     let sites = if random.chance(800) { 3 } else { 1 + random.below(2) };
     let partitions = 2 + u32::from(random.chance(300));
     let of = Of { nodes: usize::try_from(nodes).unwrap_or(3), sites, partitions };
-    // Two sites with rows and a witness at the third: either may be lost.
+    // Two full sites, either of which may be lost, and a witness site.
     let witness = sites == 3 && seed % 4 == 3;
     let mut setup = Setup { seed, voters: 3, nodes, partitions, sites, witness, backup: None };
     setup.voters = replicas(seed).min(setup.room_without(&[]));
@@ -106,7 +106,7 @@ fn halt_catalog(world: &mut World) -> Result<u64, Violation> {
     Ok(world.checkers.committed.highest(CATALOG))
 }
 
-/// WorkNeedsNoCatalog: everything ends while the catalog stays at `index`, and nobody leads it. Then it goes on.
+/// WorkNeedsNoCatalog: all work finishes while the catalog stays leaderless at `index`. The catalog then resumes.
 fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> {
     // All else is healed.
     world.catalog_mute_until = Micros::MAX;
@@ -122,8 +122,8 @@ fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> 
     Ok(())
 }
 
-/// ClusterSettles: once nothing goes wrong any more, the hub has one owner, each partition its epoch, and
-/// replicas are where the catalog wants them.
+/// ClusterSettles: after the faults end, the hub has one owner, each partition has its epoch, and replicas match the
+/// catalog's placement.
 pub(crate) fn settles(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(why) = world.unsettled() {

@@ -17,13 +17,13 @@ use crate::violation::{Violation, require};
 use crate::workloads::background::name_in;
 
 const PARTITION: PartitionId = PartitionId(0);
-/// The node of the witness; the two before it have rows.
+/// The witness's node. The two before it have full replicas.
 const WITNESS: usize = 2;
-/// So many requests are several times what a witness may hold.
+/// Enough requests to fill a witness several times over.
 const REQUESTS: u64 = 100;
-/// Longer than a round trip: the witness' reserve is for what its leader proposes within one, and is tiny here.
+/// Longer than a round trip. The witness's reserve covers one round trip of proposals, and is tiny here.
 const EVERY: Micros = 8 * MS;
-/// How long a change of members may take.
+/// The time allowed for a membership change.
 const CHANGED_WITHIN: Micros = 500 * MS;
 
 /// Keeps a voter down until the witness is full, then checks that the group recovers.
@@ -54,7 +54,7 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
 }
 
 fn restart_while_full(world: &mut World) -> Result<(), Violation> {
-    // Its reserve is used up too.
+    // Use up its reserve too.
     (0..REQUESTS).for_each(|_| ask(world));
     world.run(world.now + REQUESTS * EVERY, |_| false)?;
     world.kill_for(WITNESS, Restart::ProcessKilled, EVERY);
@@ -68,7 +68,7 @@ fn restart_while_full(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// It lets go only when more is written.
+/// Whether the witness has caught up and is not full. It compacts only after further writes.
 fn has_room(world: &World) -> bool {
     let leader = world.leader(PARTITION).and_then(|leader| group(world, leader));
     let both = group(world, WITNESS).zip(leader);
@@ -80,7 +80,7 @@ fn want_all(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// Asks again and again, until `done` says so; whether it did.
+/// Sends requests until `done` holds, and returns whether it did.
 fn keep_asking(world: &mut World, done: impl Fn(&World) -> bool) -> Result<bool, Violation> {
     for _ in 0..REQUESTS {
         if done(world) {
@@ -92,7 +92,7 @@ fn keep_asking(world: &mut World, done: impl Fn(&World) -> bool) -> Result<bool,
     Ok(false)
 }
 
-/// An event that nobody waits for: one entry, and nothing follows from it.
+/// Raises an event that no instance awaits, which writes one entry and has no other effect.
 fn ask(world: &mut World) {
     let Some(leader) = world.leader(PARTITION) else { return };
     let instance = name_in("nobody", PARTITION, world.setup.partitions);

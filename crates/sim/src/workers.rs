@@ -22,7 +22,7 @@ use crate::cluster::queue::{Asker, MS, Micros};
 use crate::violation::{Violation, require};
 use crate::{entities, program};
 
-/// What a work item was, for the checkers when its answer is confirmed.
+/// Identifies a work item to the checkers once its result is acknowledged.
 #[derive(Debug, Clone)]
 enum Done {
     Turn { instance: String, execution: String, turn: u64, epoch: Epoch },
@@ -30,7 +30,7 @@ enum Done {
     Batch { entity: String, epoch: Epoch },
 }
 
-/// Those who work.
+/// The state of all simulated workers.
 #[derive(Debug)]
 pub struct Workers {
     random: SimEntropy,
@@ -39,13 +39,13 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Workers whose whims follow `seed`.
+    /// Workers whose behaviour is determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { random: SimEntropy::new(seed), items: BTreeMap::new(), next: 0 }
     }
 
-    /// How many of a turn's new events a worker takes: nearly always all, and never less than what
-    /// an execution begins with.
+    /// How many of a turn's new events a worker processes: nearly always all, and at least an execution's initial
+    /// events.
     fn takes(&self, offered: usize, healed: bool) -> usize {
         if healed || offered <= 2 || !self.random.chance(60) {
             return offered;
@@ -53,7 +53,7 @@ impl Workers {
         2 + usize::try_from(self.random.below(offered as u64 - 1)).unwrap_or(0)
     }
 
-    /// How many of a batch's operations a worker does: nearly always all.
+    /// How many of a batch's operations a worker executes: nearly always all.
     fn takes_operations(&self, offered: usize, healed: bool) -> usize {
         if healed || offered < 2 || !self.random.chance(100) {
             return offered;
@@ -61,7 +61,7 @@ impl Workers {
         1 + usize::try_from(self.random.below(offered as u64 - 1)).unwrap_or(0)
     }
 
-    /// After how long a worker answers; `None`: it goes away.
+    /// The worker's response delay; `None` if it never responds.
     fn whim(&self, healed: bool) -> Option<Micros> {
         let usual = 100 + self.random.below(2 * MS);
         match self.random.below(100) {
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// The partition has said what became of a work item's answer, which it took in this epoch.
+    /// Handles the partition's reply to a work item's result, which it received in epoch `taken`.
     pub(crate) fn worked(
         &mut self,
         item: u64,

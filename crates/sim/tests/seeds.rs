@@ -1,7 +1,7 @@
-//! Some seeds of the whole simulation, and the proof that a seed is a run.
+//! Runs a few seeds of each simulation, and checks that runs are deterministic.
 //!
-//! Not here: the thousands that a release runs (`cargo sim --seeds 2000`), and the seeded bugs
-//! (`cargo sim --mutants`). A failing seed is printed with the command that repeats it.
+//! A release runs thousands (`cargo sim --seeds 2000`) and the seeded bugs (`cargo sim --mutants`). A failure prints
+//! the command that reproduces it.
 
 use std::process::Command;
 
@@ -16,17 +16,17 @@ fn check(seeds: std::ops::Range<u64>, shape: Shape) {
 }
 
 #[test]
-fn one_voter_keeps_its_promises_on_every_seed() {
+fn one_voter_holds_all_invariants_on_every_seed() {
     check(0..40, Shape::Voters(1));
 }
 
 #[test]
-fn three_voters_keep_their_promises_on_every_seed() {
+fn three_voters_hold_all_invariants_on_every_seed() {
     check(0..20, Shape::Voters(3));
 }
 
 #[test]
-fn whole_clusters_become_what_their_catalog_says_on_every_seed() {
+fn clusters_converge_on_their_catalog_on_every_seed() {
     check(0..4, Shape::Cluster);
 }
 
@@ -44,7 +44,7 @@ fn failovers_upgrades_and_links_pass_their_checkers() {
     }
 }
 
-/// The whole trace of a seed, from a process of its own.
+/// A seed's full trace, from a separate process.
 fn trace(seed: u64, shape: Shape) -> Vec<u8> {
     let program = env!("CARGO_BIN_EXE_sim");
     let arguments = format!("--trace --seed {seed} {shape}");
@@ -54,7 +54,7 @@ fn trace(seed: u64, shape: Shape) -> Vec<u8> {
 #[test]
 fn same_seed_in_two_processes_gives_the_same_trace_byte_for_byte() {
     for seed in 0..10 {
-        // These runs take longer, and a few have all there is to them.
+        // These runs are slower, and a few seeds are enough.
         let longer = [Shape::Cluster, Shape::Backup, Shape::Recovery].into_iter().filter(|_| seed < 3);
         for shape in [Shape::Voters(1), Shape::Voters(3)].into_iter().chain(longer) {
             let first = trace(seed, shape);

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_the_published_one() {
+    fn checksum_matches_the_published_test_vector() {
         assert_eq!(crc32c(&[b"123456789"]), 0xe306_9283);
         assert_eq!(crc32c(&[b"1234", b"", b"56789"]), 0xe306_9283);
     }

@@ -9,7 +9,7 @@ use platform::Disk;
 use crate::error::Error;
 use crate::mutants;
 
-/// Creates a directory and those above it, durably.
+/// Durably creates a directory and its ancestors.
 pub(crate) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     let mut created = Vec::new();
     for path in dir.ancestors() {
@@ -19,7 +19,7 @@ pub(crate) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         created.push(path);
     }
     if created.is_empty() {
-        // It may be there only in the cache, made by a process that died before its sync.
+        // It may exist only in the page cache, if the process that created it died before syncing.
         return dir.parent().map_or(Ok(()), |parent| sync(disk, parent));
     }
     disk.create_dir_all(dir).map_err(Error::io("create", dir))?;

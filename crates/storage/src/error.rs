@@ -7,95 +7,95 @@ use std::path::{Path, PathBuf};
 
 use crate::log::GroupKey;
 
-/// Why storage did not do what was asked.
+/// A failed storage operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A write or sync failed, now or earlier: nobody knows what is on disk. Stop the node.
+    /// A write or sync failed, now or earlier, so the disk's contents are unknown. Stop the node.
     #[error("stopped after a failed write or sync: {why}")]
     Poisoned {
         /// The first failure.
         why: String,
     },
-    /// The WAL holds bytes that were durable and are damaged. Stop, repair.
+    /// Durable WAL data is corrupt. Stop and repair.
     #[error("log is corrupt: {} at {offset}: {why}", file.display())]
     CorruptLog {
         file: PathBuf,
         /// Position in the segment.
         offset: u64,
-        /// What does not fit.
+        /// The inconsistency.
         why: String,
     },
-    /// A table's file or value is damaged. Stop this replica, rebuild it.
+    /// A table file or value is corrupt. Stop this replica and rebuild it.
     #[error("table is corrupt: {}, key {}: {why}", file.display(), key.as_deref().unwrap_or("unknown"))]
     CorruptTable {
         /// The table's file.
         file: PathBuf,
         /// The key in hexadecimal, where known.
         key: Option<String>,
-        /// What does not fit.
+        /// The inconsistency.
         why: String,
     },
-    /// No room on disk; nothing was promised. Make room and try again.
+    /// The disk is full; nothing was acknowledged. Free some space and retry.
     #[error("disk is full: {} needs {bytes} bytes", path.display())]
     Full {
-        /// What could not grow.
+        /// The file that could not grow.
         path: PathBuf,
-        /// How much was asked for.
+        /// The space requested.
         bytes: u64,
     },
     /// The data was written in another format. Use the version that wrote it.
     #[error("{} has format {found}, but this version supports {known}", path.display())]
     Format {
-        /// The file that says so.
+        /// The file that declares the format.
         path: PathBuf,
         /// The format found.
         found: String,
-        /// The formats known.
+        /// The supported formats.
         known: String,
     },
-    /// A file that other files prove must be there is not.
+    /// A file is missing although other files prove that it should exist.
     #[error("{} is missing: {why}", path.display())]
     Missing {
         path: PathBuf,
         /// How its absence is known.
         why: String,
     },
-    /// Another process has the data directory. Stop that one or choose another directory.
+    /// Another process has locked the data directory. Stop it or choose another directory.
     #[error("data directory {} is in use by {holder}", path.display())]
     InUse {
         path: PathBuf,
-        /// Who holds it.
+        /// The process that holds the lock.
         holder: String,
     },
-    /// The group's log is damaged: it takes no records until it is repaired or destroyed.
+    /// The group's log is corrupt and accepts no records until it is repaired or destroyed.
     #[error("group {group} is quarantined")]
     Quarantined { group: GroupKey },
     /// The records contradict the group's log: a bug of the caller. Nothing was written.
     #[error("records for group {group} were rejected: {why}")]
     Refused {
         group: GroupKey,
-        /// What does not fit.
+        /// The inconsistency.
         why: String,
     },
-    /// The operating system refused while nothing was promised yet, as when opening.
+    /// A system call failed with no acknowledgement at stake, for example during opening.
     #[error("{doing} {}: {source}", path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         doing: &'static str,
-        /// On which path.
+        /// The file or directory involved.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
 impl Error {
-    /// Whether a table file is damaged or gone, so that it would be no better after another start.
+    /// Whether a table file is corrupt or missing, so that a restart would not help.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::CorruptTable { .. } | Self::Missing { .. })
     }
 
-    /// Whether there was no room or no descriptor, so that the same may succeed later.
+    /// Whether disk space or file descriptors ran out, so that a retry may succeed.
     pub fn is_shortage(&self) -> bool {
         matches!(self, Self::Io { source, .. } if platform::disk::lacks_descriptors(source))
             || matches!(self, Self::Full { .. })
@@ -116,13 +116,13 @@ impl Error {
         }
     }
 
-    /// Keeps an operating system error with what was being done; lack of space becomes `Full`.
+    /// Adds the operation and path to an I/O error; lack of space becomes `Full`.
     pub(crate) fn io(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full { path, bytes: 0 },
             io::ErrorKind::NotFound => Self::Missing { path, why: format!("{doing}: {source}") },
-            // Open-ended by nature: the kinds of io::Error are not ours.
+            // `io::ErrorKind` is a foreign, non-exhaustive enum.
             _other => Self::Io { doing, path, source },
         }
     }

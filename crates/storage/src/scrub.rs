@@ -3,13 +3,13 @@
 //! Corrupt data is repaired from another replica or a backup. The WAL is verified whenever it is opened
 //! ([`crate::Recovered`]).
 
-/// What reading everything found.
+/// The result of verifying every row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ScrubReport {
-    /// Rows that were read and are good.
+    /// Number of intact rows.
     pub items: u64,
     /// Total size of those rows.
     pub bytes: u64,
-    /// Each damaged place, in words, with file and key.
+    /// A description of each corruption, with file and key.
     pub damage: Vec<String>,
 }

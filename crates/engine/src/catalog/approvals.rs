@@ -16,7 +16,7 @@ use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// What is done outside the catalog and cannot be undone, or takes away what keeps two sites apart.
+/// Operations outside the catalog that are irreversible or remove the isolation between two sites.
 const GRAVE: [&str; 6] = [
     "fail-over-link",
     "force-delete-link",
@@ -34,14 +34,13 @@ const APPROVALS_OF_ONE_MAX: usize = 10;
 /// Maximum requests per target, so that one hub's administrator cannot exhaust the limit under many
 /// names.
 const APPROVALS_ON_ONE_MAX: usize = 20;
-/// The first edition in which that holds, and approvals end when one of their two persons is
-/// revoked.
+/// First edition that enforces the per-target limit and drops an approval if its requester or approver is revoked.
 const PERSONAL_SINCE: u32 = 4;
 
-/// Approves what another has asked for.
+/// Approves another caller's request.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Approve {
-    /// The number of what was asked for.
+    /// The approval request's number.
     #[prost(uint64, tag = "1")]
     pub number: u64,
 }
@@ -49,22 +48,22 @@ pub struct Approve {
 /// A request for two-person approval.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Approval {
-    /// Never given twice.
+    /// Never reused.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// Who wants to do it.
+    /// The requester's name.
     #[prost(string, tag = "2")]
     pub by: String,
-    /// What, as the audit log calls it.
+    /// The operation's audit verb.
     #[prost(string, tag = "3")]
     pub verb: String,
-    /// On what.
+    /// The operation's target.
     #[prost(string, tag = "4")]
     pub on: String,
     /// The operation's parameters, as the audit log shows them.
     #[prost(string, tag = "5")]
     pub detail: String,
-    /// Until when it may be done.
+    /// The deadline for executing the operation.
     #[prost(message, required, tag = "6")]
     pub expires: Moment,
     /// The approver; empty if not yet approved.

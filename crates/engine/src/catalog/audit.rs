@@ -43,7 +43,7 @@ pub struct Audited {
 /// Records an operation that was or will be executed outside the catalog.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RecordAuditEvent {
-    /// What was done, such as `purge`.
+    /// The operation, such as `purge`.
     #[prost(string, tag = "1")]
     pub verb: String,
     /// The operation's target.
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_deletion_reordering_and_cut_is_noticed() {
+    fn edits_deletions_reordering_and_truncation_are_detected() {
         let whole = log();
         let last = whole.last().map(|deed| Link { number: deed.number, hash: deed.hash.clone() }).unwrap();
         assert_eq!(noticed(&whole, &last), None);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_move_from_one_part_to_the_next() {
+    fn moving_text_between_fields_changes_the_hash() {
         let mut deed = log().swap_remove(0);
         let before = hash(&[], &deed);
         (deed.by, deed.verb) = ("by1v".to_owned(), "erb1".to_owned());

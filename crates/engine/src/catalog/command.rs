@@ -39,46 +39,46 @@ pub struct Entry {
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 #[expect(clippy::large_enum_variant, reason = "catalog commands are rare")]
 pub enum Command {
-    /// Create a hub.
+    /// Creates a hub.
     #[prost(message, tag = "10")]
     CreateHub(CreateHub),
-    /// Delete a hub, making it unusable until it is undeleted.
+    /// Soft-deletes a hub, making it unusable until it is undeleted.
     #[prost(message, tag = "11")]
     DeleteHub(DeleteHub),
-    /// Bring a deleted hub back.
+    /// Undeletes a hub.
     #[prost(message, tag = "12")]
     UndeleteHub(UndeleteHub),
-    /// Remove a deleted hub permanently.
+    /// Removes a deleted hub permanently.
     #[prost(message, tag = "13")]
     RemoveHub(RemoveHub),
-    /// A node joins, or says again who it is.
+    /// Registers or re-registers a node.
     #[prost(message, tag = "14")]
     RegisterNode(RegisterNode),
-    /// Give a node no more work, or take that back.
+    /// Drains or reactivates a node.
     #[prost(message, tag = "15")]
     SetNodeState(SetNodeState),
-    /// Take a node that holds nothing out of the cluster permanently.
+    /// Permanently removes a node that holds no replicas.
     #[prost(message, tag = "16")]
     RemoveNode(RemoveNode),
-    /// Say on which nodes a partition's replicas are to be.
+    /// Sets the nodes that hold a partition's replicas.
     #[prost(message, tag = "17")]
     PlaceReplicas(PlaceReplicas),
     /// Starts moving a hub's lease to a site.
     #[prost(message, tag = "18")]
     MoveLease(MoveLease),
-    /// Every partition has the epoch of a move: the lease is where it went.
+    /// Completes a lease move once every partition has its epoch.
     #[prost(message, tag = "19")]
     GrantLease(GrantLease),
-    /// Say what a hub's operators want of its lease.
+    /// Sets a hub's lease policy.
     #[prost(message, tag = "20")]
     SetLeasePolicy(SetLeasePolicy),
-    /// A lease stays at a site that is gone, or its site is back.
+    /// Records that the owner site is down and keeps the lease, or has recovered.
     #[prost(message, tag = "21")]
     NoteOwner(NoteOwner),
     /// Proposes or approves a failback.
     #[prost(message, tag = "22")]
     NoteReturn(NoteReturn),
-    /// Add writes with an unknown outcome to a receipt.
+    /// Adds writes with an unknown outcome to a receipt.
     #[prost(message, tag = "23")]
     RecordUnknownWrites(RecordUnknownWrites),
     /// Records a worker at a hub's owner site.
@@ -90,13 +90,13 @@ pub enum Command {
     /// Revokes a credential.
     #[prost(message, tag = "31")]
     RemoveCredential(RemoveCredential),
-    /// Write down what is done elsewhere; only with the name of who does it.
+    /// Audits an operation executed outside the catalog. Requires `Audited`.
     #[prost(message, tag = "32")]
     RecordAuditEvent(RecordAuditEvent),
-    /// One of the others, with the name of who asks for it.
+    /// Wraps another command with its actor's name.
     #[prost(message, tag = "33")]
     Audited(Box<Audited>),
-    /// All nodes know a later edition.
+    /// Raises the cluster version once all nodes support it.
     #[prost(message, tag = "40")]
     RaiseEdition(RaiseEdition),
     /// Records a rolling upgrade.
@@ -108,31 +108,31 @@ pub enum Command {
     /// Raises the cluster version unless it is held.
     #[prost(message, tag = "152")]
     RaiseUnlessHeld(super::upgrade::RaiseUnlessHeld),
-    /// Several changes as one.
+    /// Applies several changes atomically.
     #[prost(message, tag = "41")]
     ApplyPlan(ApplyPlan),
-    /// Say what is to hold for the whole cluster; only within a plan.
+    /// Changes the cluster settings. Valid only within a plan.
     #[prost(message, tag = "42")]
     SetClusterSettings(SetClusterSettings),
-    /// Let hubs and nodes be changed directly, in an emergency.
+    /// Overrides the change lock on hubs and nodes in an emergency.
     #[prost(message, tag = "43")]
     BreakLock(BreakLock),
-    /// Approve what another wants to do; only with a name.
+    /// Approves another caller's request. Requires `Audited`.
     #[prost(message, tag = "44")]
     Approve(Approve),
-    /// Say where a hub's replicas may be.
+    /// Sets a hub's placement policy.
     #[prost(message, tag = "50")]
     SetPlacementPolicy(SetPlacementPolicy),
-    /// Say how many replicas a node may hold.
+    /// Sets a node's replica capacity.
     #[prost(message, tag = "51")]
     SetNodeCapacity(SetNodeCapacity),
-    /// Say how something is.
+    /// Stores a health report.
     #[prost(message, tag = "52")]
     ReportHealth(Report),
-    /// Take that back.
+    /// Withdraws a health report.
     #[prost(message, tag = "53")]
     WithdrawReport(About),
-    /// Say how many replicas a hub is to have, and what it is to survive.
+    /// Sets a hub's replica counts and fault tolerance.
     #[prost(message, tag = "54")]
     SetReplication(SetReplication),
     /// Changes the limits on a hub's work.
@@ -182,34 +182,34 @@ pub struct CreateHub {
     /// Its name, see [`super::is_hub_name`].
     #[prost(string, tag = "1")]
     pub name: String,
-    /// How many partitions it has, forever.
+    /// The partition count. Immutable.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     /// Random, [`super::HUB_KEY_BYTES`]: signs completion tokens.
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    /// When its activities may run, forever.
+    /// When activities may be dispatched. Immutable.
     #[prost(enumeration = "Mode", tag = "4")]
     pub mode: i32,
-    /// Which loss it is to survive.
+    /// The failure level to tolerate.
     #[prost(enumeration = "Survive", tag = "5")]
     pub survive: i32,
     /// How many replicas each partition should have; 0: [`super::REPLICAS_TARGET`].
     #[prost(uint32, tag = "6")]
     pub replicas_target: u32,
-    /// With fewer replicas than this it is not created; 0: [`super::REPLICAS_MIN`].
+    /// Creation fails below this replica count; 0: [`super::REPLICAS_MIN`].
     #[prost(uint32, tag = "7")]
     pub replicas_min: u32,
-    /// Where the replicas are, for each partition in order. None at all: one on node 1 for each.
+    /// The placement of each partition, in order. If empty, each has one replica on node 1.
     #[prost(message, repeated, tag = "8")]
     pub placements: Vec<Placed>,
     /// The initial owner site; node 1's if absent.
     #[prost(string, optional, tag = "9")]
     pub owner: Option<String>,
-    /// What its operators want of its lease; with an owner. From edition 2 on.
+    /// The lease policy. Needs an owner. From edition 2 on.
     #[prost(message, optional, tag = "10")]
     pub policy: Option<LeasePolicy>,
-    /// Where its replicas may be. From edition 3 on.
+    /// The placement policy. From edition 3 on.
     #[prost(message, optional, tag = "11")]
     pub placement: Option<PlacementPolicy>,
     /// The limits of a restored hub. From edition 5 on.
@@ -234,7 +234,7 @@ pub struct Placed {
     pub nodes: Vec<u64>,
 }
 
-/// The greatest loss that a hub's partitions are to survive, where the cluster has enough of them.
+/// The largest failure that a hub's partitions must tolerate, if the cluster has enough fault domains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Survive {
@@ -246,12 +246,11 @@ pub enum Survive {
     Region = 2,
 }
 
-/// When a hub's activities may be handed to workers. Answers, messages and reads always wait until what
-/// they depend on is committed.
+/// When a hub's activities may be dispatched. Replies, messages and reads always wait for their dependencies to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Mode {
-    /// Once the turn that asked for them is committed: no activity runs that history does not know.
+    /// After the scheduling turn commits, so the history records every activity that runs.
     Conservative = 0,
     /// As soon as that turn is proposed: steps do not wait for the log. After a failure an activity may
     /// have run, with an input, that history never recorded.
@@ -261,15 +260,15 @@ pub enum Mode {
 /// Deletes a hub.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteHub {
-    /// Its name.
+    /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
 }
 
-/// Brings a deleted hub back.
+/// Undeletes a hub.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UndeleteHub {
-    /// Its name.
+    /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
     /// Sites drained for all other hubs, since a deleted hub misses drains. Needs edition 4.
@@ -280,12 +279,12 @@ pub struct UndeleteHub {
 /// Removes a deleted hub permanently.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveHub {
-    /// Its name.
+    /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
 }
 
-/// A node joins, or says again who it is.
+/// Registers or re-registers a node.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RegisterNode {
     /// Unique among the nodes of the cluster, see [`super::is_node_name`].
@@ -294,22 +293,22 @@ pub struct RegisterNode {
     /// Where other nodes reach it: host and port.
     #[prost(string, tag = "2")]
     pub address: String,
-    /// What fails together, from the outside in: `/region/zone/rack`, any depth, or empty.
+    /// The fault domain path, outermost first: `/region/zone/rack`, of any depth, or empty.
     #[prost(string, tag = "3")]
     pub fault_domain: String,
-    /// What is upgraded together, or empty.
+    /// Shared by nodes that are upgraded together. May be empty.
     #[prost(string, tag = "4")]
     pub upgrade_domain: String,
-    /// The place of which none may have a majority where the layout allows it, or empty.
+    /// The node's site, or empty. No site holds a quorum if the topology allows.
     #[prost(string, tag = "5")]
     pub site: String,
-    /// Whatever its operator wants to know of it.
+    /// Operator-defined labels.
     #[prost(btree_map = "string, string", tag = "6")]
     pub labels: BTreeMap<String, String>,
-    /// Random, of this attempt: the same again has the same answer.
+    /// Random id of this attempt. A retry gets the same reply.
     #[prost(bytes = "bytes", tag = "7")]
     pub join: Bytes,
-    /// 0: it has no number yet. Else the node of this number has started again, or moved.
+    /// The id of a restarted or moved node; 0 for a new one.
     #[prost(uint64, tag = "8")]
     pub id: u64,
     /// The node hosts only witness replicas of hub partitions. Cannot be changed.
@@ -320,29 +319,28 @@ pub struct RegisterNode {
     pub replaces: u64,
 }
 
-/// What may be put on a node.
+/// Whether a node accepts replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeState {
     /// The node accepts replicas.
     Active = 0,
-    /// Nothing more: what it holds is to go elsewhere.
+    /// The node accepts no new replicas, and its replicas move elsewhere.
     Draining = 1,
-    /// Nothing ever again: it is no part of the cluster.
+    /// The node has permanently left the cluster.
     Removed = 2,
 }
 
-/// Gives a node no more replicas, or takes that back.
+/// Drains or reactivates a node.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetNodeState {
-    /// The node's number.
+    /// The node's id.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// Not [`NodeState::Removed`]: that is [`RemoveNode`].
     #[prost(enumeration = "NodeState", tag = "2")]
     pub state: i32,
-    /// The version of the cluster settings at which it was found to be safe; at another it is
-    /// refused.
+    /// The cluster settings version at which the safety check passed. The command is refused at any other.
     #[prost(uint64, optional, tag = "3")]
     pub version: Option<u64>,
 }
@@ -350,24 +348,24 @@ pub struct SetNodeState {
 /// Takes a node out of the cluster permanently.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RemoveNode {
-    /// The node's number.
+    /// The node's id.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
 
-/// Says on which nodes a partition's replicas are to be.
+/// Sets the nodes that hold a partition's replicas.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PlaceReplicas {
-    /// Whose partition; 0: the catalog's own.
+    /// The partition's hub; 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// The partition's number within its hub.
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The version of the placement that this was decided on.
+    /// The placement version that the decision was based on.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// One replica on each. Where there is one already, it stays.
+    /// One replica per node. Existing replicas on these nodes are kept.
     #[prost(uint64, repeated, tag = "4")]
     pub nodes: Vec<u64>,
 }

@@ -11,28 +11,29 @@ use crate::catalog::{HubView, NodeView, Refusal, Reply, State, Survive, is_domai
 use crate::mutants;
 use crate::rows::Loaded;
 
-/// Domains that a policy names in all.
+/// Maximum total domains in a policy.
 const DOMAINS_MAX: usize = 64;
 
-/// Where a hub's replicas may be, witnesses included. A domain is a path like `/region/zone` and holds all below it.
+/// Where a hub's replicas may be, witnesses included. A domain is a path like `/region/zone` and includes its
+/// subdomains.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PlacementPolicy {
-    /// Only in these; none: anywhere.
+    /// Allowed domains; empty allows all.
     #[prost(string, repeated, tag = "1")]
     pub required: Vec<String>,
-    /// Never in these, also where they are within a required one.
+    /// Forbidden domains, even within a required one.
     #[prost(string, repeated, tag = "2")]
     pub invalid: Vec<String>,
-    /// Where its partitions are led while nothing else speaks against it.
+    /// The domain preferred for leaders, unless a higher-priority rule applies.
     #[prost(string, optional, tag = "3")]
     pub preferred_leader: Option<String>,
 }
 
 impl PlacementPolicy {
-    /// Nothing is wanted.
+    /// No constraints.
     pub const ANYWHERE: &Self = &Self { required: Vec::new(), invalid: Vec::new(), preferred_leader: None };
 
-    /// Why no replica may be in this fault domain, as what a node there is; `None`: one may.
+    /// Why this fault domain is forbidden, phrased to describe a node in it; `None` if it is allowed.
     pub fn bars(&self, fault_domain: &str) -> Option<&'static str> {
         let is_in = |domains: &[String]| domains.iter().any(|domain| is_within(fault_domain, domain));
         if is_in(&self.invalid) {
@@ -49,13 +50,13 @@ impl PlacementPolicy {
             .or(may_be_invalid.then_some("without a fault domain, so possibly in an invalid one"))
     }
 
-    /// Whether leaders are wanted on this node.
+    /// Whether the node is in the preferred leader domain.
     pub fn prefers(&self, node: &NodeView) -> bool {
         !node.witness
             && self.preferred_leader.as_ref().is_some_and(|domain| is_within(&node.fault_domain, domain))
     }
 
-    /// What is wrong with it, for people.
+    /// A message that explains why the policy is invalid, if it is.
     pub fn complaint(&self) -> Option<String> {
         if self.domains().count() > DOMAINS_MAX {
             return Some(format!("it names more than {DOMAINS_MAX} domains"));
@@ -68,7 +69,7 @@ impl PlacementPolicy {
         Some(format!("{wanted} is required or preferred, but lies within an invalid domain"))
     }
 
-    /// A domain that it names and in which none of these nodes is: it may be mistyped.
+    /// A domain in the policy that contains none of these nodes, which suggests a typo.
     pub fn empty_domain(&self, nodes: &[NodeView]) -> Option<&String> {
         self.domains().find(|domain| !nodes.iter().any(|node| is_within(&node.fault_domain, domain)))
     }
@@ -92,39 +93,38 @@ impl fmt::Display for PlacementPolicy {
     }
 }
 
-/// By whole names: `/eu-2` is not within `/eu`.
+/// Compares whole segments: `/eu-2` is not within `/eu`.
 fn is_within(path: &str, domain: &str) -> bool {
     path.strip_prefix(domain).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Says where a hub's replicas may be from now on.
+/// Replaces a hub's placement policy.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetPlacementPolicy {
     /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// All of it.
+    /// The whole new policy.
     #[prost(message, required, tag = "2")]
     pub policy: PlacementPolicy,
 }
 
-/// Says how many replicas a hub's partitions are to have from now on, and what they are to survive.
+/// Sets a hub's replica counts and fault tolerance.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetReplication {
     /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Which loss it is to survive.
+    /// The failure level to tolerate.
     #[prost(enumeration = "Survive", tag = "2")]
     pub survive: i32,
     /// How many replicas each partition should have.
     #[prost(uint32, tag = "3")]
     pub target: u32,
-    /// With how few it can do.
+    /// The minimum replica count.
     #[prost(uint32, tag = "4")]
     pub min: u32,
-    /// The version of the cluster settings that it was worked out at, if it is to count only at
-    /// that one.
+    /// If set, the command applies only at this cluster settings version.
     #[prost(uint64, optional, tag = "5")]
     pub version: Option<u64>,
 }
@@ -153,13 +153,13 @@ impl fmt::Display for SetReplication {
     }
 }
 
-/// Says how many replicas a node may hold.
+/// Sets a node's replica capacity.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SetNodeCapacity {
-    /// The node's number.
+    /// The node's id.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Replicas, the catalog's included; absent: any number.
+    /// Maximum replicas, the catalog's included; unlimited if absent.
     #[prost(uint32, optional, tag = "2")]
     pub capacity: Option<u32>,
     /// See [`NodeView::reserve`]. From edition 5 on.
@@ -203,7 +203,7 @@ impl State<'_> {
         Ok(Reply::Node(row.view()))
     }
 
-    /// Whether a policy keeps replicas off this node. One that has not said who it is, is in no domain.
+    /// Whether a policy forbids replicas on this node. An unregistered node is in no domain.
     pub(super) fn is_barred(&self, policy: Option<&PlacementPolicy>, node: u64) -> Loaded<bool> {
         let Some(policy) = policy else { return Ok(false) };
         let domain = self.known(node)?.map(|row| row.fault_domain).unwrap_or_default();
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_in_no_domain_is_chosen_only_where_none_is_invalid() {
+    fn a_node_without_a_domain_is_eligible_only_if_no_domain_is_forbidden() {
         let policy = PlacementPolicy { invalid: vec!["/us".to_owned()], ..PlacementPolicy::default() };
         assert_eq!(
             ["", "/eu", "/us/a"].map(|domain| policy.keeps_off(domain).is_some()),

@@ -12,28 +12,28 @@ use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// Credentials of a cluster: each node knows all of them.
+/// Maximum credentials per cluster, since every node holds all of them.
 pub const CREDENTIALS_MAX: u32 = 1_000;
 /// Bytes of the hash of a token's secret.
 pub const SECRET_HASH_BYTES: usize = 32;
-/// Task hubs that one credential names.
+/// Maximum task hubs per credential.
 const HUBS_MAX: usize = 64;
 
 /// A credential's role. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Role {
-    /// Looks, and changes nothing.
+    /// Has read-only access.
     Viewer = 1,
-    /// Takes work and answers it.
+    /// Receives and completes work items.
     Worker = 2,
     /// Starts instances and acts on them.
     Client = 3,
-    /// Runs the installation: hubs, nodes, clearing away.
+    /// Manages hubs, nodes and cleanup.
     Operator = 4,
-    /// Does what cannot be undone.
+    /// Performs irreversible operations.
     RecoveryAdmin = 5,
-    /// Says who may come in, and sees who did what. Sees no instance.
+    /// Manages credentials and reads the audit log. Cannot read instances.
     SecurityAdmin = 6,
     /// Manages hosted services, and so runs code on the nodes. From edition 5 on.
     /// Number 7 stays invalid, as the format tests record.
@@ -43,22 +43,22 @@ pub enum Role {
 /// Creates a credential.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CreateCredential {
-    /// What the holder is called from now on, see [`is_node_name`].
+    /// The holder's name; see [`is_node_name`].
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The hash of a token's secret. Empty: proved by a certificate with the name in it.
+    /// The hash of a token's secret. If empty, the holder authenticates with a certificate that contains the name.
     #[prost(bytes = "bytes", tag = "2")]
     pub secret_hash: Bytes,
-    /// What it is for; at least one.
+    /// The granted roles; at least one.
     #[prost(enumeration = "Role", repeated, tag = "3")]
     pub roles: Vec<i32>,
-    /// For these task hubs; none: for all, and for what belongs to no hub.
+    /// The allowed task hubs. Empty allows all hubs and cluster-wide operations.
     #[prost(string, repeated, tag = "4")]
     pub hubs: Vec<String>,
-    /// When it is over.
+    /// The expiry time, if any.
     #[prost(message, optional, tag = "5")]
     pub expires: Option<Moment>,
-    /// The app that the holder's workers are of; empty: one of its own, called like the holder.
+    /// The app of the holder's workers. Empty selects a separate app named after the holder.
     #[prost(string, tag = "6")]
     pub app: String,
 }
@@ -71,20 +71,20 @@ pub struct RemoveCredential {
     pub name: String,
 }
 
-/// A credential as it stands.
+/// A credential's current state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CredentialView {
-    /// What its holder is called.
+    /// The holder's name.
     pub name: String,
-    /// The hash of its token's secret; empty: proved by a certificate.
+    /// The hash of the token's secret; empty for certificate authentication.
     pub secret_hash: Bytes,
-    /// What it is for.
+    /// The granted roles.
     pub roles: Vec<Role>,
-    /// For which task hubs; none: for all.
+    /// The allowed task hubs; empty allows all.
     pub hubs: Vec<String>,
     /// When it was created.
     pub created: Timestamp,
-    /// When it is over, if it ever is.
+    /// The expiry time, if any.
     pub expires: Option<Timestamp>,
     /// The app of the holder's workers. Never empty, and shared between credentials only if set
     /// explicitly.

@@ -53,7 +53,7 @@ pub struct Fault {
     /// Its name in the API.
     #[prost(string, tag = "2")]
     pub kind: String,
-    /// What it affects, for people.
+    /// What it affects, for display.
     #[prost(string, tag = "3")]
     pub target: String,
     /// The only hub that it affects, or empty.
@@ -101,7 +101,7 @@ impl Fault {
     }
 }
 
-/// How a drill stands. Numbers are never reused.
+/// A drill's state. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum DrillState {

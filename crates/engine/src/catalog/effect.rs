@@ -12,14 +12,14 @@ use crate::id::{HubId, Lineage, NodeId, PartitionId};
 use crate::serving::fencing::Fencing;
 use crate::time::Timestamp;
 
-/// What must happen outside because of an entry, once it is committed.
+/// An external action to execute once its entry is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Its partitions run from now on.
+    /// Start the hub's partitions.
     Open(HubView),
-    /// Its partitions stop; their data stays.
+    /// Stop the hub's partitions and keep their data.
     Close(HubId),
-    /// Its data goes.
+    /// Delete the hub's data.
     Remove(HubId),
     /// The reply to the caller.
     Reply(Reply),
@@ -31,25 +31,25 @@ pub type Effects = Vec<Effect>;
 /// The reply to an entry's proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Done, and this entry did it; the hub as it is now.
+    /// This entry made the change. Holds the resulting hub.
     Done(HubView),
-    /// It was so already.
+    /// The requested state already held.
     Unchanged(HubView),
-    /// The hub is gone permanently.
+    /// The hub was permanently removed.
     Removed(HubId),
-    /// The node as it is now, or as it was when it was removed.
+    /// The node's current state, or its last state if it was removed.
     Node(NodeView),
-    /// Where a partition's replicas are to be from now on.
+    /// The partition's resulting placement.
     Placement(PlacementView),
-    /// A hub's lease as it is now.
+    /// The hub's current lease.
     Lease(Lease),
-    /// Done, and there is nothing to show.
+    /// The command succeeded and has no result.
     Noted,
-    /// No, and nothing changed.
+    /// The command was refused, and nothing changed.
     Refused(Refusal),
 }
 
-/// A normal "no". Numbers are never reused.
+/// Why a command was refused. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Refusal {
@@ -57,15 +57,15 @@ pub enum Refusal {
     NotFound = 1,
     /// A hub of this name exists.
     Exists = 2,
-    /// A deleted hub has this name: bring it back, or remove it permanently.
+    /// A deleted hub has this name. Undelete it or remove it permanently.
     Deleted = 3,
     /// Only a deleted hub can be removed.
     NotDeleted = 4,
     /// The name, the number of partitions or replicas, or the key is not allowed.
     Invalid = 5,
-    /// No node has this number.
+    /// No node has this id.
     NodeNotFound = 6,
-    /// The node of this number was removed permanently.
+    /// The node with this id was permanently removed.
     NodeRemoved = 7,
     /// Another node has this name.
     NodeExists = 8,
@@ -77,13 +77,14 @@ pub enum Refusal {
     NodeInvalid = 11,
     /// The first node cannot be a witness, and no node becomes one or stops being one.
     WitnessInvalid = 22,
-    /// Its fault domain is no path, see [`super::is_domain_path`].
+    /// The fault domain is not a valid path; see [`super::is_domain_path`].
     DomainInvalid = 12,
-    /// The placement is of another version by now.
+    /// The placement version has changed.
     PlacementMoved = 13,
-    /// No node, one twice or where the hub may not be, too many nodes or witnesses, or not one placement for each partition.
+    /// The node list is empty, has a duplicate or forbidden node, or has too many nodes or witnesses; or the placement
+    /// count differs from the partition count.
     PlacementInvalid = 14,
-    /// The lease is of another version by now, or another move is under way than was meant.
+    /// The lease version has changed, or a different move is in progress.
     LeaseChanged = 15,
     /// A lease move must first complete or be aborted.
     LeaseMoving = 16,
@@ -97,23 +98,23 @@ pub enum Refusal {
     SiteDrained = 20,
     /// No failback was proposed, or the proposal has expired.
     ReturnNotProposed = 21,
-    /// Some nodes do not know the command yet.
+    /// Some nodes do not support the command yet.
     NodesOlder = 23,
     /// Hubs and nodes are changed only by plans.
     Locked = 24,
     /// Something has changed since the plan was made.
     PlanOutdated = 25,
-    /// Another person has to approve it, and is asked from now on.
+    /// The command needs two-person approval, which has now been requested.
     NeedsApproval = 26,
-    /// Who wants to do something cannot approve it.
+    /// A requester cannot approve their own request.
     ApprovedBySelf = 27,
     /// The hub is linked to another cluster.
     Linked = 175,
     /// A name, the description or the time to live of a report is not allowed.
     ReportInvalid = 28,
-    /// A report with a higher number has come before.
+    /// A report with a higher sequence number is already stored.
     ReportOutdated = 29,
-    /// There are as many reports as there may be.
+    /// The limit on reports is reached.
     ReportsFull = 30,
 }
 
@@ -165,12 +166,12 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// A hub as it stands.
+/// A hub's current state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HubView {
-    /// Its number.
+    /// Never reused.
     pub id: HubId,
-    /// Its name.
+    /// The hub's name.
     pub name: String,
     /// How many partitions it has.
     pub partitions: u32,
@@ -182,13 +183,13 @@ pub struct HubView {
     pub deleted: Option<Timestamp>,
     /// When its activities may run.
     pub mode: Mode,
-    /// Which loss it is to survive.
+    /// The failure level to tolerate.
     pub survive: Survive,
     /// How many replicas each partition should have.
     pub replicas_target: u32,
-    /// How many it must have to be created.
+    /// The minimum replica count at creation.
     pub replicas_min: u32,
-    /// Where they may be.
+    /// Constraints on replica placement.
     pub placement: PlacementPolicy,
     /// Limits on its work.
     pub limits: super::HubLimits,
@@ -208,38 +209,38 @@ impl HubView {
         Origin::lineage_of(self.origin.as_ref())
     }
 
-    /// Until when a deleted hub is sure to be there.
+    /// The time until which a deleted hub is guaranteed to be retained.
     pub fn kept_until(&self) -> Option<Timestamp> {
         self.deleted.map(|at| at.plus(std::time::Duration::from_secs(TOMBSTONE_SECONDS)))
     }
 }
 
-/// A node as it stands.
+/// A node's current state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its number.
+    /// Never reused.
     pub id: NodeId,
-    /// Its name.
+    /// Unique within the cluster.
     pub name: String,
     /// Where other nodes reach it: host and port.
     pub address: String,
-    /// How often it has said who it is; 1 when it joined.
+    /// The number of registrations; 1 after joining.
     pub incarnation: u64,
-    /// What fails together, from the outside in: `/region/zone/rack`, or empty.
+    /// The fault domain path, outermost first: `/region/zone/rack`, or empty.
     pub fault_domain: String,
-    /// What is upgraded together, or empty.
+    /// Shared by nodes that are upgraded together. May be empty.
     pub upgrade_domain: String,
-    /// The place of which none may have a majority, or empty.
+    /// The node's site, or empty. No site should hold a quorum.
     pub site: String,
-    /// Whatever its operator wants to know of it.
+    /// Operator-defined labels.
     pub labels: BTreeMap<String, String>,
-    /// What may be put on it.
+    /// Whether it accepts replicas.
     pub state: NodeState,
     /// When it joined.
     pub joined: Timestamp,
     /// Whether it stores only the log of hub partitions.
     pub witness: bool,
-    /// How many replicas it may hold; `None`: any number.
+    /// Maximum replicas; `None` for unlimited.
     pub capacity: Option<u32>,
     /// The part of `capacity` that new hubs and load balancing leave free for failover.
     pub reserve: u32,
@@ -262,20 +263,20 @@ impl NodeView {
     }
 }
 
-/// Where the replicas of one partition are to be.
+/// The desired placement of one partition's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacementView {
-    /// Whose partition; 0: the catalog's own.
+    /// The partition's hub; 0 for the catalog.
     pub hub: HubId,
     /// The partition's number within its hub.
     pub partition: PartitionId,
-    /// The replicas that the group was created with, by number. They change only with the lineage.
+    /// The ids of the group's initial replicas. They change only with the lineage.
     pub first: Vec<u64>,
-    /// The replicas that it is to have.
+    /// The desired replicas.
     pub replicas: Vec<ReplicaView>,
-    /// How often this was changed; 0: never.
+    /// Counts changes, starting at 0.
     pub version: u64,
-    /// The last nodes that it was to leave: some may have a member yet.
+    /// The nodes most recently dropped from the placement. Some may still host a member.
     pub left: Vec<NodeId>,
     /// Fences and past seed sets. Only the catalog's placement has them.
     pub fencing: Option<Box<Fencing>>,
@@ -290,12 +291,12 @@ impl PlacementView {
     }
 }
 
-/// One replica that a partition is to have.
+/// A desired replica of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// Its number, never used for another.
+    /// The replica id, never reused.
     pub replica: u64,
-    /// Where it is.
+    /// The node that hosts it.
     pub node: NodeId,
 }
 

@@ -43,7 +43,7 @@ enum Kind {
     Noted(()),
 }
 
-/// A hub as it stands.
+/// The wire form of [`HubView`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireHub {
     #[prost(uint32, tag = "1")]
@@ -80,7 +80,7 @@ pub struct WireHub {
     origin: Option<Origin>,
 }
 
-/// A node as it stands.
+/// The wire form of [`NodeView`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireNode {
     #[prost(uint64, tag = "1")]
@@ -111,7 +111,7 @@ pub struct WireNode {
     reserve: u32,
 }
 
-/// Where the replicas of one partition are to be.
+/// The wire form of [`PlacementView`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WirePlacement {
     #[prost(uint32, tag = "1")]
@@ -157,7 +157,7 @@ impl From<&Reply> for WireReply {
 }
 
 impl WireReply {
-    /// What it says, or why that makes no sense.
+    /// Validates and converts the message.
     pub fn read(self) -> Result<Reply, &'static str> {
         match self.kind.ok_or("unknown catalog reply kind")? {
             Kind::Done(hub) => Ok(Reply::Done(hub.read()?)),
@@ -199,7 +199,7 @@ impl From<&HubView> for WireHub {
 }
 
 impl WireHub {
-    /// What it says, or why that makes no sense.
+    /// Validates and converts the message.
     pub fn read(self) -> Result<HubView, &'static str> {
         if !(1..=PARTITIONS_MAX).contains(&self.partitions) {
             return Err("invalid partition count");
@@ -246,7 +246,7 @@ impl From<&NodeView> for WireNode {
 }
 
 impl WireNode {
-    /// What it says, or why that makes no sense.
+    /// Validates and converts the message.
     pub fn read(self) -> Result<NodeView, &'static str> {
         Ok(NodeView {
             id: NodeId(self.id),

@@ -21,29 +21,29 @@ use crate::rows::{Key, KeyBuilder, Row, WorkingSet, decode, row_digest};
 /// An invariant of the catalog that does not hold, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
-    /// The kept state digest is not the sum over the rows.
+    /// The stored state digest is not the sum over the rows.
     DigestMatchesRows(String),
-    /// A node is not found by its name, another is, or there are not as many as are counted.
+    /// The name index or the node count does not match the node rows.
     NodesAreNamed(String),
     /// A group has two replicas on a node, none, or too many.
     OneReplicaPerNode(String),
-    /// A replica is not found by its node, or another is.
+    /// The index of replicas by node has a missing or extra entry.
     ReplicasAreFound(String),
     /// A placement belongs to no partition, or its hub counts it wrongly.
     PlacementsHaveTheirHub(String),
-    /// A replica is placed on a node that was removed or never was.
+    /// A replica is placed on a node that was removed or never existed.
     ReplicasHaveTheirNode(String),
-    /// A replica's number is in two groups, or was never given.
+    /// A replica id is in two groups, or was never allocated.
     ReplicaNumbersAreUnique(String),
-    /// A lease or a receipt belongs to no hub, or has an epoch that its place does not allow.
+    /// A lease or receipt belongs to no hub, or its epoch is out of order.
     LeasesHaveTheirHub(String),
-    /// A group has got other first voters than it was created with.
+    /// A group's initial voters have changed.
     FirstVotersStay(String),
-    /// A new replica has a number that was given before, or moved to another node.
+    /// A replica id was reused, or moved to another node.
     ReplicaNumbersAreFresh(String),
-    /// An epoch of a lease was given to two sites, or a lower one after a higher.
+    /// A lease epoch was issued to two sites, or decreased.
     LeaseEpochsRise(String),
-    /// There are not as many credentials as are counted.
+    /// The credential count does not match the rows.
     CredentialsAreCounted(String),
     /// An audit event does not chain to its predecessor, or the last one differs from the stored
     /// head.
@@ -140,7 +140,7 @@ fn placements_have_their_hub(rows: &WorkingSet) -> Option<Violation> {
 fn replicas_have_their_node(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
     let nodes: BTreeSet<u64> = room::<NodeRow>(rows, rows::NODE).map(|(_, row)| row.id).collect();
-    // Before it has others, the first node need not have said who it is.
+    // The first node need not register while it is the only one.
     let exists = |node: u64| nodes.contains(&node) || (node == 1 && meta.nodes == 0);
     let implied = hubs(rows).any(|row| row.placed < row.partitions) && !exists(1);
     if implied {
@@ -157,7 +157,7 @@ fn replica_numbers_are_unique(rows: &WorkingSet) -> Option<Violation> {
     let mut seen = BTreeSet::new();
     for ((hub, partition), row) in placements(rows) {
         for replica in row.replicas.iter().map(ReplicaPart::given) {
-            // 1 is the first of each group that was created without a placement.
+            // Every group created without a placement starts with replica 1.
             let is_first = replica == 1 && row.first == [1];
             if !(is_first || (replica > 1 && replica <= last && seen.insert(replica))) {
                 return Some(Violation::ReplicaNumbersAreUnique(format!("{hub}/{partition}: {replica}")));
@@ -253,7 +253,7 @@ fn leases(rows: &WorkingSet) -> BTreeMap<u32, Lease> {
     room(rows, rows::LEASE).map(|(key, lease)| (hub_of(key).0, lease)).collect()
 }
 
-/// The hub whose number comes first in a key.
+/// The hub id at the start of a key.
 fn hub_of(key: &Key) -> HubId {
     let number = key.as_bytes().get(1..).and_then(<[u8]>::first_chunk);
     HubId(number.copied().map_or(0, u32::from_be_bytes))

@@ -70,23 +70,23 @@ pub use settings::{
 
 /// The hub of the catalog's own group, which every cluster has.
 pub const CATALOG: HubId = HubId(0);
-/// How long a deleted hub can be brought back, in seconds: 7 days.
+/// How long a deleted hub can be undeleted: 7 days.
 pub const TOMBSTONE_SECONDS: u64 = 7 * 24 * 60 * 60;
 /// Bytes of a hub's signing key.
 pub const HUB_KEY_BYTES: usize = 32;
-/// Partitions of a hub.
+/// Maximum partitions per hub.
 pub const PARTITIONS_MAX: u32 = 1_024;
-/// Characters of a hub's name.
+/// Maximum length of a hub's name.
 pub const HUB_NAME_CHARS_MAX: usize = 64;
-/// Nodes of a cluster: every node has a session with every other.
+/// Maximum nodes per cluster, since every node has a session with every other.
 pub const NODES_MAX: u32 = 1_000;
-/// Replicas of a partition: more make a majority no safer, and each entry slower.
+/// Maximum replicas per partition. More slow each commit without making the quorum safer.
 pub const REPLICAS_MAX: usize = 9;
 /// Witness replica ids start here, so an id permanently determines the replica's kind.
 pub const WITNESSES_FROM: u64 = 1_000_000_000_000;
-/// Replicas that a partition should have where its hub does not say: one may fail, and is replaced.
+/// Default replica count, which allows one replica to fail and be replaced.
 pub const REPLICAS_TARGET: u32 = 3;
-/// Replicas that a partition must have to be created where its hub does not say.
+/// Default minimum replica count at creation.
 pub const REPLICAS_MIN: u32 = 2;
 
 /// Letters, digits, `-` and `_`, beginning with a letter, at most [`HUB_NAME_CHARS_MAX`].
@@ -96,15 +96,15 @@ pub fn is_hub_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// Which rows must be loaded before `command` can be applied; asked again until nothing is missing.
+/// The rows that must be loaded to apply `command`. Call repeatedly until nothing is missing.
 pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
     run(rows, LogId::default(), at, Some(command)).err().unwrap_or_default()
 }
 
-/// Applies an entry whose rows are loaded. Total: a "no" is a reply.
+/// Applies an entry whose rows are loaded. A refusal is a reply, not an error.
 ///
 /// # Panics
-/// Where a row is missing that [`needs`] asked for: the caller's error, and this replica must stop.
+/// If a row that [`needs`] listed is missing. That is a bug in the caller, and the replica must stop.
 pub fn apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Effects {
     match try_apply(rows, id, entry) {
         Ok(effects) => effects,
@@ -112,7 +112,7 @@ pub fn apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Effects {
     }
 }
 
-/// Applies an entry, or says which rows are missing and changes nothing.
+/// Applies an entry, or returns the missing rows and changes nothing.
 pub fn try_apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Result<Effects, Needs> {
     let (changes, mut meta, effects) = run(rows, id, entry.at.into(), entry.command.as_ref())?;
     changes.commit(rows, |moved| {
@@ -127,7 +127,7 @@ struct State<'a> {
     meta: CatalogRow,
     at: Timestamp,
     effects: Effects,
-    /// It is a step of a plan.
+    /// Whether the current command is a step of a plan.
     is_planned: bool,
 }
 
@@ -232,10 +232,10 @@ impl State<'_> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Cursor(Option<String>);
 
-/// Hubs looked at at a time.
+/// Hubs per page.
 const PAGE_HUBS: usize = 64;
 
-/// One page of what must be so: the hubs whose partitions run, and those that are closed.
+/// One page of effects that re-establish which hubs are open and which are closed.
 pub fn outstanding(rows: &WorkingSet, cursor: &Cursor) -> Result<(Effects, Option<Cursor>), Needs> {
     let page = list(rows, cursor.0.as_deref(), PAGE_HUBS)?;
     let next = page.last().filter(|_| page.len() >= PAGE_HUBS).map(|hub| Cursor(Some(hub.name.clone())));
@@ -256,7 +256,7 @@ pub fn hub(rows: &WorkingSet, name: &str) -> Result<Option<HubView>, Needs> {
     Ok(Transaction::new(rows).get::<HubRow>(&hub_key(name))?.map(|row| row.view()))
 }
 
-/// The time of the last applied entry, behind which the catalog's time does not go back.
+/// The time of the last applied entry. Catalog time never falls below it.
 pub fn time(rows: &WorkingSet) -> Result<Timestamp, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
     Ok(meta.at.map_or(Timestamp::ZERO, Timestamp::from))

@@ -13,13 +13,13 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 const NAME_BYTES_MAX: usize = 64;
 /// Bytes of an address: a host name has at most 253, and a port follows.
 const ADDRESS_BYTES_MAX: usize = 260;
-/// Levels of a fault domain.
+/// Maximum depth of a fault domain.
 const DOMAIN_LEVELS_MAX: usize = 8;
-/// Labels of a node.
+/// Maximum labels per node.
 const LABELS_MAX: usize = 64;
-/// Bytes of a label's text.
+/// Size limit of a label's value.
 const LABEL_BYTES_MAX: usize = 256;
-/// Bytes of an attempt to join: enough that no two are alike.
+/// Size of a join attempt id: enough to be unique.
 const JOIN_BYTES: std::ops::RangeInclusive<usize> = 16..=64;
 
 /// Letters, digits, `-`, `_` and `.`, at most 64.
@@ -28,12 +28,12 @@ pub fn is_node_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
-/// Empty, or a name: nodes that say nothing are at one site too.
+/// A valid name, or empty. Nodes that specify no site share one.
 pub(super) fn is_site(site: &str) -> bool {
     site.is_empty() || is_node_name(site)
 }
 
-/// Empty, or up to eight names, each with `/` before it, from the outside in.
+/// Empty, or up to eight names, each preceded by `/`, outermost first.
 pub fn is_domain_path(path: &str) -> bool {
     let Some(names) = path.strip_prefix('/') else { return path.is_empty() };
     names.split('/').all(is_node_name) && names.split('/').count() <= DOMAIN_LEVELS_MAX
@@ -56,7 +56,7 @@ pub fn are_labels(labels: &BTreeMap<String, String>) -> bool {
     labels.len() <= LABELS_MAX && labels.iter().all(is_label)
 }
 
-/// Why a node may not say this of itself, if it may not.
+/// Why the registration is invalid, if it is.
 fn complaint(command: &RegisterNode) -> Option<Refusal> {
     if !is_domain_path(&command.fault_domain) {
         return Some(Refusal::DomainInvalid);
@@ -87,7 +87,7 @@ impl State<'_> {
         if holder.is_some_and(|id| id != command.replaces) {
             return Ok(Reply::Refused(Refusal::NodeExists));
         }
-        // What was created before there were other nodes is on the first.
+        // The first node holds everything that was created before others joined.
         if command.witness && self.meta.nodes == 0 {
             return Ok(Reply::Refused(Refusal::WitnessInvalid));
         }
@@ -196,7 +196,7 @@ impl State<'_> {
         Ok(Reply::Node(row.view()))
     }
 
-    /// The node of this number, or why there is none.
+    /// The node with this id, or why there is none.
     pub(super) fn known(&self, id: u64) -> Loaded<Result<NodeRow, Refusal>> {
         let was_given = (1..=self.meta.nodes).contains(&id);
         let refusal = if was_given { Refusal::NodeRemoved } else { Refusal::NodeNotFound };
@@ -204,7 +204,7 @@ impl State<'_> {
     }
 }
 
-/// What a node says of itself, as a row that has no number, state or past yet.
+/// A row with the registration's fields, but no id, state or earlier data yet.
 fn said(command: &RegisterNode) -> NodeRow {
     NodeRow {
         name: command.name.clone(),
@@ -227,7 +227,7 @@ pub fn nodes(rows: &WorkingSet, after: Option<NodeId>, limit: usize) -> Result<V
     Ok(page.iter().map(|(_, bytes)| decode::<NodeRow>(bytes).view()).collect())
 }
 
-/// The node of this number, if it joined and was not removed.
+/// The node with this id, if it joined and was not removed.
 pub fn node(rows: &WorkingSet, id: NodeId) -> Result<Option<NodeView>, Needs> {
     Ok(Transaction::new(rows).get::<NodeRow>(&node_key(id.0))?.map(|row| row.view()))
 }

@@ -11,22 +11,22 @@ use crate::id::{HubId, PartitionId};
 use crate::partition::command::RequestId;
 use crate::rows::Loaded;
 
-/// Changes of one plan.
+/// Maximum steps per plan.
 const STEPS_MAX: usize = 10_000;
 
 /// Applies all steps of a plan, or none.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ApplyPlan {
-    /// By which it is known again.
+    /// Identifies the plan if it is applied again.
     #[prost(bytes = "bytes", tag = "1")]
     pub token: Bytes,
-    /// The version that it was made from.
+    /// The cluster settings version that it was computed from.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// In order, each with the name of who wants it.
+    /// In order, each with its actor.
     #[prost(message, repeated, tag = "3")]
     pub steps: Vec<Audited>,
-    /// Of this attempt, whose reply is kept also where another plan follows. From edition 3 on.
+    /// Identifies this attempt, whose reply is kept even if another plan follows. From edition 3 on.
     #[prost(message, optional, tag = "4")]
     pub request: Option<RequestId>,
 }
@@ -51,7 +51,7 @@ impl State<'_> {
                 self.meta = before;
                 self.effects.clear();
                 if refusal == Refusal::NeedsApproval {
-                    // That another person is asked stays.
+                    // Keep the approval request despite the undo.
                     self.audited(step)?;
                 }
                 return Ok(Reply::Refused(refusal));
@@ -61,7 +61,7 @@ impl State<'_> {
         Ok(Reply::Noted)
     }
 
-    /// Asks for the rows of all hubs that a plan creates: each that is missed would begin it again.
+    /// Requests the rows of all hubs that a plan creates at once, because each miss restarts the plan.
     fn want_new_hubs(&self, plan: &ApplyPlan) -> Loaded<()> {
         let (mut hub, mut keys) = (HubId(self.meta.hubs), Vec::new());
         for step in &plan.steps {

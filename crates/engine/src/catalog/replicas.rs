@@ -18,7 +18,7 @@ use crate::mutants;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::serving::fencing::Fencing;
 
-/// Nodes that are kept in mind of those which a partition left.
+/// How many former nodes a placement remembers.
 const LEFT_MAX: usize = 2;
 
 /// Whether the replica counts and survival level are valid. 0 selects the default.
@@ -31,7 +31,7 @@ pub(super) fn is_wish(survive: i32, target: u32, min: u32) -> bool {
 }
 
 impl State<'_> {
-    /// Why a hub may not be created with these placements, if it may not.
+    /// Why a new hub's placements are invalid, if they are.
     pub(super) fn cannot_place(&self, command: &CreateHub) -> Loaded<Option<Refusal>> {
         let policy = command.placement.as_ref();
         if policy.is_some_and(|policy| policy.complaint().is_some()) {
@@ -41,7 +41,7 @@ impl State<'_> {
             if self.is_barred(policy, 1)? {
                 return Ok(Some(Refusal::PlacementInvalid));
             }
-            // All its partitions would be on node 1: not where there is none any more.
+            // All partitions would be on node 1, which must still exist.
             return Ok(if self.meta.nodes > 0 { self.known(1)?.err() } else { None });
         }
         let partitions = usize::try_from(command.partitions).unwrap_or(usize::MAX);
@@ -59,7 +59,7 @@ impl State<'_> {
         Ok(None)
     }
 
-    /// Gives each partition of a new hub its first replicas; how many partitions that were.
+    /// Places the initial replicas of a new hub, and returns the number of partitions placed.
     pub(super) fn place_first(&mut self, hub: HubId, placements: &[Placed]) -> Loaded<u32> {
         // Request all rows at once, because each miss restarts the command.
         self.tx.want((0..).map(PartitionId).zip(placements).flat_map(|(partition, placed)| {
@@ -160,7 +160,7 @@ impl State<'_> {
         Ok(catalogs.is_none() || !hubs.iter().all(|(_, bytes)| is_whole(decode(bytes))))
     }
 
-    /// Why these nodes may not hold a partition that has these replicas now, if they may not.
+    /// Why a partition with these current replicas cannot be placed on these nodes, if it cannot.
     fn cannot_hold(
         &self,
         nodes: &[u64],
@@ -182,7 +182,7 @@ impl State<'_> {
         Ok(None)
     }
 
-    /// Whether a hub's partition would have more than one witness, or nothing but one.
+    /// Whether a hub's partition would have several witnesses, or only a witness.
     fn has_too_many_witnesses(&self, nodes: &[u64]) -> Loaded<bool> {
         let mut witnesses = 0;
         for node in nodes {
@@ -191,7 +191,7 @@ impl State<'_> {
         Ok(witnesses > 1 || witnesses == nodes.len())
     }
 
-    /// One replica on each node: the one that is there, or one with a number of its own.
+    /// One replica per node: the existing one, or one with a new id.
     fn replicas_on(&mut self, hub: HubId, nodes: &[u64], before: &[ReplicaPart]) -> Loaded<Vec<ReplicaPart>> {
         let mut replicas = Vec::with_capacity(nodes.len());
         for node in nodes {
@@ -211,7 +211,7 @@ impl State<'_> {
         if let Some(left) = left.filter(|_| mutants::active(mutants::REPLICA_NUMBER_GIVEN_AGAIN)) {
             return Ok(left.replica);
         }
-        // The catalog is small: a witness has all of it.
+        // The catalog is small, so a witness node stores all of it.
         let is_witness = hub != CATALOG && self.known(node)?.is_ok_and(|row| row.witness);
         Ok(self.meta.replicas + if is_witness { WITNESSES_FROM } else { 0 })
     }
@@ -235,7 +235,7 @@ impl State<'_> {
     }
 }
 
-/// The hub of this number: they are few, and this is asked when something rare happens.
+/// Finds a hub by id with a scan, since hubs are few and this lookup is rare.
 pub(super) fn find_hub(tx: &Transaction<'_>, hub: HubId) -> Loaded<Option<HubRow>> {
     let hubs = tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
     Ok(hubs.iter().map(|(_, bytes)| decode::<HubRow>(bytes)).find(|row| row.number == hub.0))
@@ -247,21 +247,21 @@ pub(super) fn partition_of(key: &Key) -> PartitionId {
     PartitionId(number)
 }
 
-/// Where one partition's replicas are to be. Whether there is such a partition is not looked at.
+/// One partition's desired placement. Does not check that the partition exists.
 pub fn placement(rows: &WorkingSet, hub: HubId, partition: PartitionId) -> Result<PlacementView, Needs> {
     let row = Transaction::new(rows).get::<PlacementRow>(&placement_key(hub, partition))?;
     Ok(row.unwrap_or_else(PlacementRow::implied).view(hub, partition))
 }
 
-/// Where the replicas of each partition of a hub are to be, in order; none where there is no such hub.
-/// Hub 0 has one partition, the catalog itself.
+/// The desired placement of each partition of a hub, in order; empty if the hub does not exist. Hub 0 has one
+/// partition, the catalog itself.
 pub fn placements(rows: &WorkingSet, hub: HubId) -> Result<Vec<PlacementView>, Needs> {
     let tx = Transaction::new(rows);
     let partitions = if hub == CATALOG { 1 } else { find_hub(&tx, hub)?.map_or(0, |row| row.partitions) };
     placements_of(&tx, hub, partitions)
 }
 
-/// [`placements`] for who knows the hub's name: no other hub is looked at.
+/// Like [`placements`], but uses the hub's name to avoid scanning other hubs.
 pub fn placements_by_name(rows: &WorkingSet, hub: HubId, name: &str) -> Result<Vec<PlacementView>, Needs> {
     let tx = Transaction::new(rows);
     // Another hub may have the name by now.

@@ -15,11 +15,11 @@ use crate::partition::command::RequestId;
 use crate::rows::{KeyBuilder, Loaded, Range, decode};
 use crate::time::Timestamp;
 
-/// Old replies that one change clears away at most.
+/// Maximum expired replies that one request deletes.
 const CLEARED_MAX: usize = 8;
 
 impl Command {
-    /// The id by which it is known again.
+    /// The id that identifies retries.
     pub fn request(&self) -> Option<&RequestId> {
         if let Self::Audited(audited) = self {
             return audited.request.as_ref();
@@ -29,14 +29,14 @@ impl Command {
 }
 
 impl State<'_> {
-    /// Carries a command out, unless that was done before: then its reply is that of then, and it has no effects.
+    /// Executes a command at most once. A retry gets the stored reply and has no effects.
     pub(super) fn once(&mut self, request: &RequestId, command: &Command) -> Loaded<Reply> {
         let kept: Option<WireReply> = self.tx.get(&request_key(request))?;
         if let Some(kept) = kept.filter(|_| !mutants::active(mutants::CHANGE_DONE_AGAIN)) {
             return Ok(kept.read().expect("it was written from a reply, and checked when it was loaded"));
         }
         let reply = self.carry_out(command)?;
-        // Afterwards: a plan that is refused undoes all that its entry has changed.
+        // Must follow execution, because a refused plan undoes all of its entry's changes.
         self.clear_old_requests()?;
         self.tx.put(request_key(request), &WireReply::from(&reply))?;
         let age = RequestAgeRow { request: request.clone(), at: self.at.into() };

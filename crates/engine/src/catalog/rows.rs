@@ -41,10 +41,10 @@ pub(crate) const DRILLS: u8 = 0xf0;
 pub(crate) const DRILL_REPORT: u8 = 0xf1;
 pub(crate) const UPGRADE: u8 = 0xe8;
 
-/// The catalog's own row.
+/// The catalog's metadata row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct CatalogRow {
-    /// The last hub number given. Invariant: never decreases, so no number is given twice.
+    /// The last allocated hub id. Invariant: never decreases, so ids are never reused.
     #[prost(uint32, tag = "1")]
     pub(crate) hubs: u32,
     #[prost(uint64, tag = "2")]
@@ -56,15 +56,14 @@ pub(crate) struct CatalogRow {
     /// Invariant: the wrapping sum of `row_digest` over all other rows.
     #[prost(uint64, tag = "5")]
     pub(crate) digest: u64,
-    /// The last node number given. Invariant: never decreases; a number up to it without a row was
-    /// removed.
+    /// The last allocated node id. Invariant: never decreases; an allocated id without a row is a removed node.
     #[prost(uint64, tag = "6")]
     pub(crate) nodes: u64,
     /// How many nodes there are.
     #[prost(uint32, tag = "7")]
     pub(crate) nodes_now: u32,
-    /// The last replica number given, in all groups. 0: none but the 1 that each group without a
-    /// row has. Invariant: never decreases.
+    /// The last allocated replica id across all groups; 0 if only the implied id 1 of groups without a row is in use.
+    /// Invariant: never decreases.
     #[prost(uint64, tag = "8")]
     pub(crate) replicas: u64,
     /// How many credentials there are.
@@ -74,10 +73,10 @@ pub(crate) struct CatalogRow {
     /// to it.
     #[prost(uint64, tag = "31")]
     pub(crate) deeds: u64,
-    /// Its hash.
+    /// The last audit event's hash.
     #[prost(bytes = "bytes", tag = "32")]
     pub(crate) deeds_hash: Bytes,
-    /// What holds for the whole cluster.
+    /// The cluster settings.
     #[prost(message, optional, tag = "40")]
     pub(crate) charter: Option<ClusterSettings>,
     /// The token of the last plan that was applied.
@@ -114,7 +113,7 @@ pub(crate) struct HubRow {
     pub(crate) mode: i32,
     #[prost(enumeration = "Survive", tag = "8")]
     pub(crate) survive: i32,
-    /// 0: as many as hubs had before they could say.
+    /// 0 selects the default.
     #[prost(uint32, tag = "9")]
     pub(crate) replicas_target: u32,
     #[prost(uint32, tag = "10")]
@@ -169,7 +168,7 @@ impl HubRow {
     }
 }
 
-/// One node; its key is its number.
+/// A node, keyed by id.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct NodeRow {
     #[prost(uint64, tag = "1")]
@@ -192,7 +191,7 @@ pub(crate) struct NodeRow {
     pub(crate) state: i32,
     #[prost(message, required, tag = "10")]
     pub(crate) joined: Moment,
-    /// Its last attempt to say who it is.
+    /// The id of its last registration attempt.
     #[prost(bytes = "bytes", tag = "11")]
     pub(crate) join: Bytes,
     #[prost(bool, tag = "12")]
@@ -225,7 +224,7 @@ impl NodeRow {
     }
 }
 
-/// A node's number, by its name or by its attempt to join. The latter stays when the node is removed.
+/// A node id, keyed by name or by join attempt. The latter row outlives the node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct NumberRow {
     #[prost(uint64, tag = "1")]
@@ -234,7 +233,7 @@ pub(crate) struct NumberRow {
 
 impl Row for NumberRow {}
 
-/// Where one partition's replicas are to be; its key is the hub's number and the partition's.
+/// A partition's desired placement, keyed by hub id and partition.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct PlacementRow {
     #[prost(uint64, repeated, tag = "1")]
@@ -262,14 +261,14 @@ pub(crate) struct ReplicaPart {
 }
 
 impl ReplicaPart {
-    /// Which number of all that were given is in that of the replica.
+    /// The replica id without the witness offset.
     pub(crate) fn given(&self) -> u64 {
         self.replica % WITNESSES_FROM
     }
 }
 
 impl PlacementRow {
-    /// What holds where there is no row.
+    /// The default placement of a partition without a row.
     pub(crate) fn implied() -> Self {
         let replicas = vec![ReplicaPart { replica: 1, node: 1 }];
         Self { first: vec![1], replicas, version: 0, fencing: None, left: Vec::new(), founded: None }
@@ -290,7 +289,7 @@ impl PlacementRow {
     }
 }
 
-/// That a node holds a replica: found by node, hub and partition.
+/// An index entry for a replica, keyed by node, hub and partition.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct PlacedRow {
     #[prost(uint64, tag = "1")]
@@ -388,10 +387,10 @@ impl AuditEventRow {
     }
 }
 
-/// What a change was answered; its key is the request id.
+/// A stored reply, keyed by request id.
 impl Row for WireReply {}
 
-/// That a reply is kept, found by since when.
+/// Indexes a stored reply by time.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RequestAgeRow {
     #[prost(message, required, tag = "1")]
@@ -451,7 +450,7 @@ pub(crate) fn placement_key(hub: HubId, partition: PartitionId) -> Key {
     placements(hub).small(partition.0).key()
 }
 
-/// All that is placed on a node.
+/// The key prefix of all replicas on a node.
 pub(crate) fn placed(node: u64) -> KeyBuilder {
     KeyBuilder::room(PLACED).number(node)
 }

@@ -77,7 +77,7 @@ fn a_hub_is_created_once_and_opened() {
 }
 
 #[test]
-fn a_deleted_hub_keeps_its_name_until_it_is_removed_for_good() {
+fn a_deleted_hub_keeps_its_name_until_it_is_permanently_removed() {
     let mut machine = Machine::new();
     machine.create("orders");
     assert_eq!(machine.remove("orders"), refused(Refusal::NotDeleted));
@@ -100,7 +100,7 @@ fn a_deleted_hub_keeps_its_name_until_it_is_removed_for_good() {
 }
 
 #[test]
-fn a_hubs_number_is_never_given_twice() {
+fn hub_ids_are_never_reused() {
     let mut machine = Machine::new();
     machine.create("orders");
     machine.delete("orders");
@@ -110,7 +110,7 @@ fn a_hubs_number_is_never_given_twice() {
 }
 
 #[test]
-fn the_kept_digest_is_the_sum_over_the_hubs() {
+fn the_stored_digest_is_the_sum_over_the_hubs() {
     let mut machine = Machine::new();
     machine.create("orders");
     machine.create("billing");
@@ -121,7 +121,7 @@ fn the_kept_digest_is_the_sum_over_the_hubs() {
 }
 
 #[test]
-fn what_is_outstanding_names_every_hub() {
+fn outstanding_effects_cover_every_hub() {
     let mut machine = Machine::new();
     machine.create("orders");
     machine.create("billing");
@@ -133,7 +133,7 @@ fn what_is_outstanding_names_every_hub() {
 }
 
 #[test]
-fn of_two_drains_that_were_judged_at_one_version_the_second_is_refused() {
+fn the_second_of_two_drains_checked_at_the_same_version_is_refused() {
     let mut machine = Machine::new();
     machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
     for number in [1_u8, 2] {
@@ -149,7 +149,7 @@ fn of_two_drains_that_were_judged_at_one_version_the_second_is_refused() {
 }
 
 #[test]
-fn the_placements_of_a_named_hub_are_found_without_going_through_all_hubs() {
+fn placements_by_name_does_not_scan_all_hubs() {
     let mut machine = Machine::new();
     machine.create("orders");
     machine.create("billing");
@@ -166,7 +166,7 @@ fn the_placements_of_a_named_hub_are_found_without_going_through_all_hubs() {
 }
 
 #[test]
-fn a_change_is_written_down_once_and_its_reply_is_kept_for_a_minute() {
+fn a_retried_change_is_audited_once_and_its_reply_is_kept_for_a_minute() {
     let mut machine = Machine::new();
     machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
     let note = |counter| {

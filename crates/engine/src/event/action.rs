@@ -10,18 +10,18 @@ use crate::event::{
 };
 use crate::partition::command::Moment;
 
-/// One thing an orchestration asks for.
+/// An action requested by an orchestration.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Action {
-    /// The orchestration's own number: not unique.
+    /// Assigned by the orchestration, and not unique.
     #[prost(int32, tag = "1")]
     pub id: i32,
-    /// What it is.
+    /// The variant and its data.
     #[prost(oneof = "ActionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub kind: Option<ActionKind>,
 }
 
-/// The kinds of [`Action`], with the wire's numbers.
+/// The kinds of [`Action`], with the protocol's field numbers.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum ActionKind {
     /// Run an activity.
@@ -42,10 +42,10 @@ pub enum ActionKind {
     /// Terminate another instance.
     #[prost(message, tag = "7")]
     TerminateOrchestration(TerminateOrchestration),
-    /// Talk to an entity.
+    /// Send a message to an entity.
     #[prost(message, tag = "8")]
     SendEntityMessage(SendEntityMessage),
-    /// Go on with another history.
+    /// Continue with a replacement history.
     #[prost(message, tag = "9")]
     RewindOrchestration(RewindOrchestration),
 }
@@ -56,13 +56,13 @@ pub struct ScheduleTask {
     /// The name, as given.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "2")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "3")]
     pub input: Option<String>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "4")]
     pub tags: BTreeMap<String, String>,
     /// W3C trace context of the cause.
@@ -73,22 +73,22 @@ pub struct ScheduleTask {
 /// Start a sub-orchestration.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CreateSubOrchestration {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
     /// The name, as given.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "3")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,
     /// W3C trace context of the cause.
     #[prost(message, optional, tag = "5")]
     pub parent_trace_context: Option<TraceContext>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "6")]
     pub tags: BTreeMap<String, String>,
 }
@@ -110,7 +110,7 @@ pub struct SendEvent {
     /// The name, as given.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "3")]
     pub data: Option<String>,
 }
@@ -118,25 +118,25 @@ pub struct SendEvent {
 /// End, or continue as new.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteOrchestration {
-    /// Number of the status.
+    /// The protocol's status number.
     #[prost(int32, tag = "1")]
     pub orchestration_status: i32,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub result: Option<String>,
     /// Legacy text of a failure.
     #[prost(message, optional, tag = "3")]
     pub details: Option<String>,
-    /// The version to go on with; absent: the same.
+    /// The next execution's version; unchanged if absent.
     #[prost(message, optional, tag = "4")]
     pub new_version: Option<String>,
-    /// Events the worker had not used.
+    /// Events that the worker has not consumed.
     #[prost(message, repeated, tag = "5")]
     pub carryover_events: Vec<HistoryEvent>,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "6")]
     pub failure_details: Option<FailureDetails>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "7")]
     pub tags: BTreeMap<String, String>,
 }
@@ -144,26 +144,26 @@ pub struct CompleteOrchestration {
 /// Terminate another instance.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TerminateOrchestration {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
-    /// Why, for people.
+    /// A reason, for display.
     #[prost(message, optional, tag = "2")]
     pub reason: Option<String>,
-    /// Children too.
+    /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "3")]
     pub recurse: bool,
 }
 
-/// Talk to an entity.
+/// Send a message to an entity.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SendEntityMessage {
-    /// What it is.
+    /// The variant and its data.
     #[prost(oneof = "EntityMessage", tags = "1, 2, 3, 4")]
     pub kind: Option<EntityMessage>,
 }
 
-/// The kinds of [`SendEntityMessage`], with the wire's numbers.
+/// The kinds of [`SendEntityMessage`], with the protocol's field numbers.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum EntityMessage {
     /// An entity was signalled.
@@ -172,18 +172,18 @@ pub enum EntityMessage {
     /// An entity was called.
     #[prost(message, tag = "2")]
     EntityOperationCalled(EntityOperationCalled),
-    /// Locks on entities were asked for.
+    /// Entity locks were requested.
     #[prost(message, tag = "3")]
     EntityLockRequested(EntityLockRequested),
-    /// A lock was given back.
+    /// An entity lock was released.
     #[prost(message, tag = "4")]
     EntityUnlockSent(EntityUnlockSent),
 }
 
-/// Go on with another history.
+/// Continue with a replacement history.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RewindOrchestration {
-    /// The history to go on with.
+    /// The replacement history.
     #[prost(message, repeated, tag = "1")]
     pub new_history: Vec<HistoryEvent>,
 }

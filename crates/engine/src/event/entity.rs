@@ -6,23 +6,23 @@ use crate::partition::command::Moment;
 /// An entity was signalled.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityOperationSignaled {
-    /// Which request it answers or makes.
+    /// Correlates a request with its response.
     #[prost(string, tag = "1")]
     pub request_id: String,
     /// The operation's name.
     #[prost(string, tag = "2")]
     pub operation: String,
-    /// Not before this time.
+    /// The earliest time to run.
     #[prost(message, optional, tag = "3")]
     pub scheduled_time: Option<Moment>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,
-    /// The entity.
+    /// The entity id.
     #[prost(message, optional, tag = "5")]
     pub target_instance_id: Option<String>,
-    /// W3C trace context of a client or an entity that signals. Ours, as [`super::TaskCompleted::site`] is. From
-    /// edition 4 on.
+    /// W3C trace context of the signalling client or entity. An Outlast extension, like [`super::TaskCompleted::site`].
+    /// From edition 4 on.
     #[prost(message, optional, boxed, tag = "5000")]
     pub trace: Option<Box<TraceContext>>,
 }
@@ -30,25 +30,25 @@ pub struct EntityOperationSignaled {
 /// An entity was called.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityOperationCalled {
-    /// Which request it answers or makes.
+    /// Correlates a request with its response.
     #[prost(string, tag = "1")]
     pub request_id: String,
     /// The operation's name.
     #[prost(string, tag = "2")]
     pub operation: String,
-    /// Not before this time.
+    /// The earliest time to run.
     #[prost(message, optional, tag = "3")]
     pub scheduled_time: Option<Moment>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,
-    /// The asking orchestration.
+    /// The calling orchestration.
     #[prost(message, optional, tag = "5")]
     pub parent_instance_id: Option<String>,
-    /// The asking orchestration's execution.
+    /// The calling orchestration's execution.
     #[prost(message, optional, tag = "6")]
     pub parent_execution_id: Option<String>,
-    /// The entity.
+    /// The entity id.
     #[prost(message, optional, tag = "7")]
     pub target_instance_id: Option<String>,
 }
@@ -56,10 +56,10 @@ pub struct EntityOperationCalled {
 /// An entity call succeeded.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityOperationCompleted {
-    /// Which request it answers or makes.
+    /// Correlates a request with its response.
     #[prost(string, tag = "1")]
     pub request_id: String,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub output: Option<String>,
 }
@@ -67,15 +67,15 @@ pub struct EntityOperationCompleted {
 /// An entity call failed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityOperationFailed {
-    /// Which request it answers or makes.
+    /// Correlates a request with its response.
     #[prost(string, tag = "1")]
     pub request_id: String,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "2")]
     pub failure_details: Option<FailureDetails>,
 }
 
-/// Locks on entities were asked for.
+/// Entity locks were requested.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityLockRequested {
     /// The critical section's id.
@@ -87,7 +87,7 @@ pub struct EntityLockRequested {
     /// How many of them are locked.
     #[prost(int32, tag = "3")]
     pub position: i32,
-    /// The asking orchestration.
+    /// The calling orchestration.
     #[prost(message, optional, tag = "4")]
     pub parent_instance_id: Option<String>,
 }
@@ -100,16 +100,16 @@ pub struct EntityLockGranted {
     pub critical_section_id: String,
 }
 
-/// A lock was given back.
+/// An entity lock was released.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityUnlockSent {
     /// The critical section's id.
     #[prost(string, tag = "1")]
     pub critical_section_id: String,
-    /// The asking orchestration.
+    /// The calling orchestration.
     #[prost(message, optional, tag = "2")]
     pub parent_instance_id: Option<String>,
-    /// The entity.
+    /// The entity id.
     #[prost(message, optional, tag = "3")]
     pub target_instance_id: Option<String>,
 }

@@ -6,7 +6,7 @@ use crate::limits;
 use crate::partition::command::Moment;
 use crate::payload::has_mark;
 
-/// Why something failed, whole: SDKs decide on retries by type and properties.
+/// A failure, kept in full because SDKs decide on retries by its type and properties.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct FailureDetails {
     /// The error's type, as the worker names it.
@@ -15,10 +15,10 @@ pub struct FailureDetails {
     /// The error's text.
     #[prost(string, tag = "2")]
     pub error_message: String,
-    /// Where it happened.
+    /// The worker's stack trace.
     #[prost(message, optional, tag = "3")]
     pub stack_trace: Option<String>,
-    /// What caused it.
+    /// The underlying cause.
     #[prost(message, optional, boxed, tag = "4")]
     pub inner_failure: Option<Box<FailureDetails>>,
     /// The worker asks for no retry.
@@ -38,7 +38,7 @@ pub struct TraceContext {
     /// The `traceparent` header.
     #[prost(string, tag = "1")]
     pub trace_parent: String,
-    /// The span, in the old form.
+    /// The span id, in the legacy form.
     #[prost(string, tag = "2")]
     pub span_id: String,
     /// The `tracestate` header.
@@ -47,7 +47,7 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// Whether it may be kept with an instance. No header that W3C allows is longer.
+    /// Whether it may be stored with an instance. The size limit admits every valid W3C header.
     pub fn is_sound(&self) -> bool {
         let mut texts = [&self.trace_parent, &self.span_id].into_iter().chain(&self.trace_state);
         texts.all(|text| text.len() <= TRACE_BYTES_MAX && !has_mark(text))
@@ -57,7 +57,7 @@ impl TraceContext {
 /// The span that all turns of an orchestration share.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OrchestrationTraceContext {
-    /// The span, in the old form.
+    /// The span id, in the legacy form.
     #[prost(message, optional, tag = "1")]
     pub span_id: Option<String>,
     /// When the span began.
@@ -66,7 +66,7 @@ pub struct OrchestrationTraceContext {
 }
 
 impl FailureDetails {
-    /// A failure of our own making.
+    /// A failure that Outlast itself generates.
     pub fn new(error_type: &str, error_message: String) -> Self {
         Self { error_type: error_type.to_owned(), error_message, ..Self::default() }
     }
@@ -87,7 +87,7 @@ impl FailureDetails {
 /// A `google.protobuf.Value`: JSON as protobuf.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Value {
-    /// What it is; absent is as good as null.
+    /// Absent is equivalent to null.
     #[prost(oneof = "ValueKind", tags = "1, 2, 3, 4, 5, 6")]
     pub kind: Option<ValueKind>,
 }
@@ -101,7 +101,7 @@ pub enum ValueKind {
     /// A number.
     #[prost(double, tag = "2")]
     Number(f64),
-    /// A text.
+    /// A string.
     #[prost(string, tag = "3")]
     Text(String),
     /// True or false.

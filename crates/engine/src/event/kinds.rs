@@ -8,15 +8,15 @@ use crate::partition::command::Moment;
 /// An instance and one of its executions.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OrchestrationInstance {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
-    /// The execution.
+    /// The execution id.
     #[prost(message, optional, tag = "2")]
     pub execution_id: Option<String>,
 }
 
-/// Who started a sub-orchestration.
+/// The parent of a sub-orchestration.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ParentInstanceInfo {
     /// The scheduling action's id.
@@ -25,7 +25,7 @@ pub struct ParentInstanceInfo {
     /// The name, as given.
     #[prost(message, optional, tag = "2")]
     pub name: Option<String>,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "3")]
     pub version: Option<String>,
     /// Instance and execution.
@@ -39,19 +39,19 @@ pub struct ExecutionStarted {
     /// The name, as given.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "2")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "3")]
     pub input: Option<String>,
     /// Instance and execution.
     #[prost(message, optional, tag = "4")]
     pub orchestration_instance: Option<OrchestrationInstance>,
-    /// Who started this orchestration.
+    /// The parent, if this is a sub-orchestration.
     #[prost(message, optional, tag = "5")]
     pub parent_instance: Option<ParentInstanceInfo>,
-    /// Not before this time.
+    /// The earliest time to run.
     #[prost(message, optional, tag = "6")]
     pub scheduled_start_timestamp: Option<Moment>,
     /// W3C trace context of the cause.
@@ -60,21 +60,21 @@ pub struct ExecutionStarted {
     /// The span of all its turns.
     #[prost(message, optional, tag = "8")]
     pub orchestration_span_id: Option<String>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "9")]
     pub tags: BTreeMap<String, String>,
 }
 
-/// An execution has ended; shown to people only.
+/// An execution has ended. For display only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionCompleted {
-    /// Number of the status.
+    /// The protocol's status number.
     #[prost(int32, tag = "1")]
     pub orchestration_status: i32,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub result: Option<String>,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "3")]
     pub failure_details: Option<FailureDetails>,
 }
@@ -82,10 +82,10 @@ pub struct ExecutionCompleted {
 /// Termination of the instance was requested.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionTerminated {
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "1")]
     pub input: Option<String>,
-    /// Children too.
+    /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "2")]
     pub recurse: bool,
 }
@@ -96,16 +96,16 @@ pub struct TaskScheduled {
     /// The name, as given.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "2")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "3")]
     pub input: Option<String>,
     /// W3C trace context of the cause.
     #[prost(message, optional, tag = "4")]
     pub parent_trace_context: Option<TraceContext>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "5")]
     pub tags: BTreeMap<String, String>,
 }
@@ -116,11 +116,11 @@ pub struct TaskCompleted {
     /// The scheduling action's id.
     #[prost(int32, tag = "1")]
     pub task_scheduled_id: i32,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub result: Option<String>,
-    /// The site where it ran, if that did not own the hub. Ours: the wire has no such field, and workers pass
-    /// over it.
+    /// The site where it ran, unless that was the owner site. An Outlast extension of the protocol, which workers
+    /// ignore.
     #[prost(string, tag = "5000")]
     pub site: String,
 }
@@ -131,7 +131,7 @@ pub struct TaskFailed {
     /// The scheduling action's id.
     #[prost(int32, tag = "1")]
     pub task_scheduled_id: i32,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "2")]
     pub failure_details: Option<FailureDetails>,
     /// See [`TaskCompleted::site`].
@@ -139,25 +139,25 @@ pub struct TaskFailed {
     pub site: String,
 }
 
-/// A sub-orchestration was asked for.
+/// A sub-orchestration was scheduled.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SubOrchestrationInstanceCreated {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
     /// The name, as given.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "3")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "4")]
     pub input: Option<String>,
     /// W3C trace context of the cause.
     #[prost(message, optional, tag = "5")]
     pub parent_trace_context: Option<TraceContext>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "6")]
     pub tags: BTreeMap<String, String>,
 }
@@ -168,7 +168,7 @@ pub struct SubOrchestrationInstanceCompleted {
     /// The scheduling action's id.
     #[prost(int32, tag = "1")]
     pub task_scheduled_id: i32,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub result: Option<String>,
 }
@@ -179,7 +179,7 @@ pub struct SubOrchestrationInstanceFailed {
     /// The scheduling action's id.
     #[prost(int32, tag = "1")]
     pub task_scheduled_id: i32,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "2")]
     pub failure_details: Option<FailureDetails>,
 }
@@ -229,13 +229,13 @@ pub struct OrchestratorCompleted {}
 /// An event was sent to another instance.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EventSent {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
     /// The name, as given.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "3")]
     pub input: Option<String>,
 }
@@ -246,7 +246,7 @@ pub struct EventRaised {
     /// The name, as given.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "2")]
     pub input: Option<String>,
 }
@@ -254,7 +254,7 @@ pub struct EventRaised {
 /// Unused by SDKs; decoded only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Generic {
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "1")]
     pub data: Option<String>,
 }
@@ -262,7 +262,7 @@ pub struct Generic {
 /// Unused by SDKs; decoded only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct HistoryState {
-    /// What the instance looked like.
+    /// The instance's state at the time.
     #[prost(message, optional, tag = "1")]
     pub orchestration_state: Option<OrchestrationState>,
 }
@@ -270,23 +270,23 @@ pub struct HistoryState {
 /// Unused by SDKs; decoded only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ContinueAsNew {
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "1")]
     pub input: Option<String>,
 }
 
-/// The inbox is held; shown to people only.
+/// The instance was suspended. For display only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionSuspended {
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "1")]
     pub input: Option<String>,
 }
 
-/// The inbox is released; shown to people only.
+/// The instance was resumed. For display only.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionResumed {
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "1")]
     pub input: Option<String>,
 }
@@ -294,13 +294,13 @@ pub struct ExecutionResumed {
 /// A failed execution was rewound.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecutionRewound {
-    /// Why, for people.
+    /// A reason, for display.
     #[prost(message, optional, tag = "1")]
     pub reason: Option<String>,
-    /// The asking orchestration's execution.
+    /// The calling orchestration's execution.
     #[prost(message, optional, tag = "2")]
     pub parent_execution_id: Option<String>,
-    /// The instance.
+    /// The instance id.
     #[prost(message, optional, tag = "3")]
     pub instance_id: Option<String>,
     /// W3C trace context of the cause.
@@ -309,36 +309,36 @@ pub struct ExecutionRewound {
     /// The name, as given.
     #[prost(message, optional, tag = "5")]
     pub name: Option<String>,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "6")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "7")]
     pub input: Option<String>,
-    /// Who started this orchestration.
+    /// The parent, if this is a sub-orchestration.
     #[prost(message, optional, tag = "8")]
     pub parent_instance: Option<ParentInstanceInfo>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "9")]
     pub tags: BTreeMap<String, String>,
 }
 
-/// An instance as the wire shows it.
+/// An instance's state in the protocol's format.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OrchestrationState {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance_id: String,
     /// The name, as given.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// The version; absent where none was given.
+    /// The version, if specified.
     #[prost(message, optional, tag = "3")]
     pub version: Option<String>,
-    /// Number of the status.
+    /// The protocol's status number.
     #[prost(int32, tag = "4")]
     pub orchestration_status: i32,
-    /// Not before this time.
+    /// The earliest time to run.
     #[prost(message, optional, tag = "5")]
     pub scheduled_start_timestamp: Option<Moment>,
     /// When it was created.
@@ -347,28 +347,28 @@ pub struct OrchestrationState {
     /// When it last changed.
     #[prost(message, optional, tag = "7")]
     pub last_updated_timestamp: Option<Moment>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "8")]
     pub input: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(message, optional, tag = "9")]
     pub output: Option<String>,
-    /// What the orchestration says of itself.
+    /// The status set by the orchestration.
     #[prost(message, optional, tag = "10")]
     pub custom_status: Option<String>,
-    /// What went wrong.
+    /// Details of the failure.
     #[prost(message, optional, tag = "11")]
     pub failure_details: Option<FailureDetails>,
-    /// The execution.
+    /// The execution id.
     #[prost(message, optional, tag = "12")]
     pub execution_id: Option<String>,
     /// When it ended.
     #[prost(message, optional, tag = "13")]
     pub completed_timestamp: Option<Moment>,
-    /// The asking orchestration.
+    /// The calling orchestration.
     #[prost(message, optional, tag = "14")]
     pub parent_instance_id: Option<String>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "15")]
     pub tags: BTreeMap<String, String>,
 }

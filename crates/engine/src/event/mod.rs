@@ -30,7 +30,7 @@ pub struct HistoryEvent {
     /// When it was recorded.
     #[prost(message, optional, tag = "2")]
     pub timestamp: Option<Moment>,
-    /// What it is.
+    /// The variant and its data.
     #[prost(
         oneof = "EventKind",
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
@@ -38,13 +38,13 @@ pub struct HistoryEvent {
     pub kind: Option<EventKind>,
 }
 
-/// The kinds of [`HistoryEvent`], with the wire's numbers.
+/// The kinds of [`HistoryEvent`], with the protocol's field numbers.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum EventKind {
     /// An execution begins: delivered once.
     #[prost(message, tag = "3")]
     ExecutionStarted(ExecutionStarted),
-    /// An execution has ended; shown to people only.
+    /// An execution has ended. For display only.
     #[prost(message, tag = "4")]
     ExecutionCompleted(ExecutionCompleted),
     /// Termination of the instance was requested.
@@ -59,7 +59,7 @@ pub enum EventKind {
     /// An activity failed.
     #[prost(message, tag = "8")]
     TaskFailed(TaskFailed),
-    /// A sub-orchestration was asked for.
+    /// A sub-orchestration was scheduled.
     #[prost(message, tag = "9")]
     SubOrchestrationInstanceCreated(SubOrchestrationInstanceCreated),
     /// A sub-orchestration succeeded.
@@ -95,10 +95,10 @@ pub enum EventKind {
     /// Unused by SDKs; decoded only.
     #[prost(message, tag = "20")]
     ContinueAsNew(ContinueAsNew),
-    /// The inbox is held; shown to people only.
+    /// The instance was suspended. For display only.
     #[prost(message, tag = "21")]
     ExecutionSuspended(ExecutionSuspended),
-    /// The inbox is released; shown to people only.
+    /// The instance was resumed. For display only.
     #[prost(message, tag = "22")]
     ExecutionResumed(ExecutionResumed),
     /// An entity was signalled.
@@ -113,13 +113,13 @@ pub enum EventKind {
     /// An entity call failed.
     #[prost(message, tag = "26")]
     EntityOperationFailed(EntityOperationFailed),
-    /// Locks on entities were asked for.
+    /// Entity locks were requested.
     #[prost(message, tag = "27")]
     EntityLockRequested(EntityLockRequested),
     /// All locks are held.
     #[prost(message, tag = "28")]
     EntityLockGranted(EntityLockGranted),
-    /// A lock was given back.
+    /// An entity lock was released.
     #[prost(message, tag = "29")]
     EntityUnlockSent(EntityUnlockSent),
     /// A failed execution was rewound.

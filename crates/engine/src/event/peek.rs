@@ -2,10 +2,10 @@
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// The number of [`super::HistoryEvent::timestamp`]; those above it are the kinds'.
+/// The field number of [`super::HistoryEvent::timestamp`]. Higher numbers are event kinds.
 const TIMESTAMP: u32 = 2;
 
-/// The wire's number of an encoded event's kind, and what it says, encoded.
+/// The field number and encoded body of an encoded event's kind.
 pub fn kind_in(mut event: &[u8]) -> Option<(u32, &[u8])> {
     while !event.is_empty() {
         let (number, wire_type) = decode_key(&mut event).ok()?;
@@ -26,7 +26,7 @@ mod tests {
     use prost::Message;
 
     #[test]
-    fn a_kind_is_found_behind_what_all_events_have() {
+    fn the_kind_is_found_after_the_common_fields() {
         let raised = EventRaised { name: "go".to_owned(), input: Some("1".to_owned()) };
         for (event_id, timestamp) in [(0, None), (-1, Some(Timestamp::new(7, 9).into()))] {
             let kind = Some(EventKind::EventRaised(raised.clone()));

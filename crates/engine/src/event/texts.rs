@@ -5,7 +5,7 @@
 
 use crate::event::{Action, ActionKind, EntityMessage, EventKind, HistoryEvent};
 
-/// Calls `visit` for each such text of an event, until it fails.
+/// Calls `visit` for each payload of an event, stopping at the first error.
 pub fn visit_event<E>(
     event: &mut HistoryEvent,
     visit: &mut impl FnMut(&mut String) -> Result<(), E>,
@@ -46,7 +46,7 @@ pub fn visit_event<E>(
     text.as_mut().map_or(Ok(()), visit)
 }
 
-/// Calls `visit` for each such text of an action, until it fails.
+/// Calls `visit` for each payload of an action, stopping at the first error.
 pub fn visit_action<E>(
     action: &mut Action,
     visit: &mut impl FnMut(&mut String) -> Result<(), E>,

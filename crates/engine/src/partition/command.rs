@@ -27,13 +27,13 @@ use crate::partition::schedules::command::{ChangeSchedule, FireSchedule, PutSche
 pub use crate::partition::singletons::HoldSingleton;
 use crate::time::Timestamp;
 
-/// One entry of a partition's log. Its [`crate::id::LogId`] is the log's to give, not a field.
+/// An entry in a partition's log. Its [`crate::id::LogId`] is assigned by the log and is not a field.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
     /// When the leader proposed it: `max(previous at, leader's clock)`.
     #[prost(message, required, tag = "1")]
     pub at: Moment,
-    /// The edition that all nodes knew then, by whose rules it is applied forever; 0: one before 4.
+    /// The edition at proposal time, whose rules always apply to this entry; 0 for editions before 4.
     #[prost(uint32, tag = "2")]
     pub edition: u32,
     /// The command to apply.
@@ -76,10 +76,10 @@ pub enum Command {
     /// Client: deliver an external event.
     #[prost(message, tag = "11")]
     RaiseEvent(RaiseEvent),
-    /// Client: hold the inbox.
+    /// Client: suspend an instance.
     #[prost(message, tag = "12")]
     Suspend(Suspend),
-    /// Client: release the inbox; also brings a stuck instance back.
+    /// Client: resume a suspended or stuck instance.
     #[prost(message, tag = "13")]
     Resume(Resume),
     /// Client: end an instance.
@@ -94,7 +94,7 @@ pub enum Command {
     /// Client: let a failed instance try its failed steps again.
     #[prost(message, tag = "19")]
     Rewind(Rewind),
-    /// Client: deliver again what could not be delivered.
+    /// Client: redeliver dead letters.
     #[prost(message, tag = "22")]
     ResendEvents(ResendEvents),
     /// Client: put an operation into an entity's mailbox.
@@ -106,7 +106,7 @@ pub enum Command {
     /// Client: release a lock whose holder ended without unlocking.
     #[prost(message, tag = "25")]
     ReleaseLock(ReleaseLock),
-    /// Client: bring a stuck entity back.
+    /// Client: resume a stuck entity.
     #[prost(message, tag = "23")]
     ResumeEntity(ResumeEntity),
     /// Client: create or change a schedule.
@@ -115,25 +115,25 @@ pub enum Command {
     /// Client: pause, resume, trigger or delete a schedule.
     #[prost(message, tag = "27")]
     ChangeSchedule(ChangeSchedule),
-    /// Client: a part of a large payload, ahead of the command that names it.
+    /// Client: upload part of a large payload, ahead of the command that references it.
     #[prost(message, tag = "28")]
     StorePayload(StorePayload),
-    /// Client: hold a singleton, or let it go.
+    /// Client: acquire, extend or release a singleton.
     #[prost(message, tag = "29")]
     HoldSingleton(HoldSingleton),
     /// Client: change dictionaries and queues atomically. From edition 5 on.
     #[prost(message, tag = "160")]
     Transact(Transact),
-    /// Worker: an orchestrator turn's answer.
+    /// Worker: an orchestrator turn's result.
     #[prost(message, tag = "30")]
     CompleteOrchestrationTurn(CompleteOrchestrationTurn),
     /// Worker: an activity's outcome.
     #[prost(message, tag = "31")]
     CompleteActivity(CompleteActivity),
-    /// Worker: an entity batch's answer.
+    /// Worker: an entity batch's result.
     #[prost(message, tag = "32")]
     CompleteEntityBatch(CompleteEntityBatch),
-    /// Worker: outcomes of several activities that came together.
+    /// Worker: results of several activities that arrived together.
     #[prost(message, tag = "33")]
     CompleteActivities(CompleteActivities),
     /// Worker: results of several turns that arrived together. From edition 5 on.
@@ -142,13 +142,13 @@ pub enum Command {
     /// Peer: messages of another partition (or of this one to itself).
     #[prost(message, tag = "50")]
     ReceiveMessages(ReceiveMessages),
-    /// Peer: our messages have arrived durably.
+    /// Peer: a durable acknowledgement of this partition's messages.
     #[prost(message, tag = "51")]
     AcknowledgeMessages(AcknowledgeMessages),
     /// Leader: first entry of a new leadership or lease epoch.
     #[prost(message, tag = "70")]
     RaiseEpoch(RaiseEpoch),
-    /// Leader: timers whose time has come, by the entry's own `at`.
+    /// Leader: fire the timers that are due at the entry's `at`.
     #[prost(message, tag = "71")]
     FireTimers(FireTimers),
     /// Leader: the next page of a bounded clean-up.
@@ -157,19 +157,19 @@ pub enum Command {
     /// Leader: a work item that no worker can finish.
     #[prost(message, tag = "73")]
     MarkStuck(MarkStuck),
-    /// Leader: end an instance whose worker did not answer a termination.
+    /// Leader: end an instance whose worker did not confirm a termination.
     #[prost(message, tag = "74")]
     ForceTerminate(ForceTerminate),
-    /// Leader: which lifecycle events are kept, and for whom.
+    /// Leader: set the feed's retention and subscriptions.
     #[prost(message, tag = "80")]
     ConfigureFeed(ConfigureFeed),
-    /// Leader: what a subscription has been given.
+    /// Leader: record a subscription's delivery progress.
     #[prost(message, tag = "81")]
     AcknowledgeFeed(AcknowledgeFeed),
-    /// Leader: a tick of a schedule has come.
+    /// Leader: a schedule's tick is due.
     #[prost(message, tag = "82")]
     FireSchedule(FireSchedule),
-    /// Leader: what became of the hub's lease.
+    /// Leader: append lease events to the feed.
     #[prost(message, tag = "83")]
     TellOfLease(TellOfLease),
     /// Leader: an entity batch that no worker can finish.
@@ -192,10 +192,10 @@ pub enum Command {
 /// Creates an instance. Tags 1 and 2 of every client command are the instance and the request id.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StartOrchestration {
-    /// The instance; parsed before.
+    /// The instance id, already validated.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// Set where a repeat of this call must not be a second one.
+    /// If set, deduplicates retries.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
     /// 32 hex digits, minted at ingress.
@@ -204,19 +204,19 @@ pub struct StartOrchestration {
     /// The orchestration's name.
     #[prost(string, tag = "4")]
     pub name: String,
-    /// The version asked for.
+    /// The requested version.
     #[prost(string, optional, tag = "5")]
     pub version: Option<String>,
-    /// JSON text; absent is not empty.
+    /// JSON text. An absent value differs from an empty one.
     #[prost(string, optional, tag = "6")]
     pub input: Option<String>,
-    /// Labels, returned as given.
+    /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "7")]
     pub tags: BTreeMap<String, String>,
-    /// Later than the entry's `at`: stays pending until then. Otherwise starts at once.
+    /// The instance stays pending until this time, if it is later than the entry's `at`.
     #[prost(message, optional, tag = "8")]
     pub scheduled_start: Option<Moment>,
-    /// What to do about an instance of this id that exists.
+    /// How to treat an existing instance with this id.
     #[prost(message, optional, tag = "9")]
     pub reuse: Option<ReusePolicy>,
     /// W3C trace context, passed through.
@@ -236,13 +236,13 @@ pub struct ReusePolicy {
 /// Delivers an external event: buffered until awaited, kept over continue-as-new.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RaiseEvent {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`StartOrchestration::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// The event's name, as sent: workers compare without case.
+    /// The event's name, as sent. Workers compare it case-insensitively.
     #[prost(string, tag = "3")]
     pub name: String,
     /// JSON text.
@@ -250,30 +250,30 @@ pub struct RaiseEvent {
     pub input: Option<String>,
 }
 
-/// Holds the inbox of an instance: a turn in flight finishes, the next is not handed out.
+/// Suspends an instance. A turn in flight completes, but no further turn is dispatched.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Suspend {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`StartOrchestration::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Why, for people.
+    /// A reason, for display.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
 }
 
-/// Releases the inbox of a suspended or stuck instance.
+/// Resumes a suspended or stuck instance.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Resume {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`StartOrchestration::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Why, for people.
+    /// A reason, for display.
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
 }
@@ -281,7 +281,7 @@ pub struct Resume {
 /// Asks an instance to end; its worker confirms, or the leader forces it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Terminate {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`StartOrchestration::request`].
@@ -290,7 +290,7 @@ pub struct Terminate {
     /// JSON text that becomes the instance's output.
     #[prost(string, optional, tag = "3")]
     pub output: Option<String>,
-    /// Children too.
+    /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
 }
@@ -298,41 +298,41 @@ pub struct Terminate {
 /// Removes a finished instance: history, values, index entries. A running one is left alone.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Purge {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`StartOrchestration::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Children too.
+    /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "3")]
     pub recursive: bool,
-    /// Set where it was found by a filter: it may have ended again since. From edition 3 on.
+    /// The filter that selected the instance, which may have run and ended again since. From edition 3 on.
     #[prost(message, optional, tag = "4")]
     pub only: Option<PurgeFilter>,
-    /// Who asks. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    /// The caller. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
     #[prost(string, tag = "5")]
     pub caller: String,
 }
 
-/// What an instance must still be to be purged; what is empty or absent does not restrict.
+/// Conditions that an instance must still meet to be purged. Empty or absent fields match everything.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PurgeFilter {
     /// Wire numbers of the statuses.
     #[prost(int32, repeated, tag = "1")]
     pub statuses: Vec<i32>,
-    /// Created then or later.
+    /// Inclusive lower bound of the creation time.
     #[prost(message, optional, tag = "2")]
     pub created_from: Option<Moment>,
-    /// Created before.
+    /// Exclusive upper bound of the creation time.
     #[prost(message, optional, tag = "3")]
     pub created_to: Option<Moment>,
-    /// Ended at least so many seconds before the entry's time.
+    /// Minimum time between the instance's end and the entry.
     #[prost(uint64, tag = "4")]
     pub ended_for_seconds: u64,
 }
 
-/// Who held the work item: an orchestrator turn counts only if this is exact.
+/// The epoch in which a work item was dispatched. A turn result is accepted only on an exact match.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TokenEpoch {
     /// [`crate::id::Epoch::lineage`].
@@ -346,20 +346,20 @@ pub struct TokenEpoch {
     pub term: u64,
 }
 
-/// A worker's answer to an orchestrator turn. `epoch`, `turn`, `started_at` and `delivered` come
-/// from the signed token, so the log need not record that a turn was handed out.
+/// A worker's result for an orchestrator turn. `epoch`, `turn`, `started_at` and `delivered` come from the signed
+/// token, so the log need not record the dispatch.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteOrchestrationTurn {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// The execution the turn belongs to.
     #[prost(string, tag = "2")]
     pub execution: String,
-    /// The epoch the turn was handed out in.
+    /// The epoch in which the turn was dispatched.
     #[prost(message, required, tag = "3")]
     pub epoch: TokenEpoch,
-    /// Which turn of the execution, from 1.
+    /// The turn's number in the execution, from 1.
     #[prost(uint64, tag = "4")]
     pub turn: u64,
     /// The timestamp of the turn's `OrchestratorStarted`: recorded in history exactly as sent.
@@ -368,16 +368,16 @@ pub struct CompleteOrchestrationTurn {
     /// How many inbox events the turn was given, `OrchestratorStarted` not counted.
     #[prost(uint32, tag = "6")]
     pub delivered: u32,
-    /// How many of the new events, `OrchestratorStarted` included, the worker took; absent: all.
+    /// How many new events the worker consumed, `OrchestratorStarted` included; all if absent.
     #[prost(int32, optional, tag = "7")]
     pub events_processed: Option<i32>,
-    /// What the orchestration asks for, in order.
+    /// The orchestration's actions, in order.
     #[prost(message, repeated, tag = "8")]
     pub actions: Vec<Action>,
     /// Absent: leave as is.
     #[prost(string, optional, tag = "9")]
     pub custom_status: Option<String>,
-    /// Given back in the next turn.
+    /// Passed to the worker with the next turn.
     #[prost(message, optional, tag = "10")]
     pub trace: Option<OrchestrationTraceContext>,
     /// The [`LockWay`] on which its lock requests begin. Set by the leader, from edition 4 on.
@@ -399,8 +399,7 @@ pub struct CompleteTurns {
     pub turns: Vec<CompleteOrchestrationTurn>,
 }
 
-/// Outcomes of activities, each as if it had come alone, in this order. None of them holds a large
-/// payload.
+/// Activity results, each applied as if it were alone, in this order. None has a large payload.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteActivities {
     /// At least two.
@@ -408,7 +407,7 @@ pub struct CompleteActivities {
     pub outcomes: Vec<CompleteActivity>,
 }
 
-/// Which scheduled activity: the entry that scheduled it and the count within that entry.
+/// Identifies an activity by its scheduling entry and its ordinal within that entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 #[prost(prost_path = "crate::text::codec")]
 pub struct ActivityKey {
@@ -421,24 +420,24 @@ pub struct ActivityKey {
     /// [`crate::id::LogId::index`] of the scheduling entry.
     #[prost(uint64, tag = "3")]
     pub index: u64,
-    /// Position among the activities that entry scheduled, from 0.
+    /// Position among the tasks that entry created, from 0.
     #[prost(uint32, tag = "4")]
     pub ordinal: u32,
 }
 
-/// An activity's outcome. Counts if the task is still open, whatever epoch it ran under.
+/// An activity's result. Accepted if the task is still open, whatever epoch it ran under.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteActivity {
-    /// Which activity.
+    /// Identifies the scheduled activity.
     #[prost(message, required, tag = "1")]
     pub activity: ActivityKey,
-    /// The lineage and epoch it was handed out in; the lineage must be ours, the rest is recorded.
+    /// The epoch in which it was dispatched. The lineage must match; the rest is only logged.
     #[prost(message, required, tag = "2")]
     pub epoch: TokenEpoch,
     /// The execution that scheduled it.
     #[prost(string, tag = "3")]
     pub execution: String,
-    /// The orchestration's own number for it.
+    /// The scheduling action's id.
     #[prost(int32, tag = "4")]
     pub task: i32,
     /// JSON text, on success.
@@ -492,7 +491,7 @@ pub struct AcknowledgeMessages {
     pub from_index: u64,
 }
 
-/// The effective owner and epoch from here on: what the partition's own log says is what counts.
+/// Sets the effective owner and epoch, for which the partition's own log is authoritative.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RaiseEpoch {
     /// The lineage of this log.
@@ -510,7 +509,7 @@ pub struct RaiseEpoch {
     /// How many partitions the hub has, at least 1. Fixed by the first entry of the log.
     #[prost(uint32, tag = "5")]
     pub partitions: u32,
-    /// The owning app; empty: workers of every app are given work.
+    /// The owner app. If empty, workers of any app receive work.
     #[prost(string, tag = "6")]
     pub app: String,
 }
@@ -522,7 +521,7 @@ pub struct FireTimers {}
 /// Removes what a finished execution or a purged instance left behind, a page at a time.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Sweep {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
 }
@@ -530,17 +529,17 @@ pub struct Sweep {
 /// A work item that no connected worker can take, or that failed too often.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MarkStuck {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// The execution it is about.
+    /// The affected execution.
     #[prost(string, tag = "2")]
     pub execution: String,
-    /// Set where an activity is meant: it is failed with `reason`. Otherwise the instance is held,
-    /// visible with its reason, until it is resumed.
+    /// If set, this activity fails with `reason`. Otherwise the instance is marked stuck, with the reason, until it is
+    /// resumed.
     #[prost(message, optional, tag = "3")]
     pub activity: Option<ActivityKey>,
-    /// For people: what happened and what helps.
+    /// The cause and remedy, for display.
     #[prost(string, tag = "4")]
     pub reason: String,
 }
@@ -548,10 +547,10 @@ pub struct MarkStuck {
 /// Ends an instance whose termination no worker has confirmed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ForceTerminate {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// The execution that was to end.
+    /// The execution to terminate.
     #[prost(string, tag = "2")]
     pub execution: String,
 }

@@ -17,13 +17,13 @@ pub enum Durability {
     Committed,
 }
 
-/// One thing to do outside.
+/// An action to execute outside the state machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// An instance has a turn to hand to a worker: [`Durability::Proposed`]. Offered again after
     /// each turn that leaves something in the inbox.
     OfferTurn {
-        /// The instance.
+        /// The instance id.
         instance: InstanceId,
         /// Its orchestration's name, to find a worker.
         name: Text,
@@ -43,78 +43,75 @@ pub enum Effect {
     /// An entity has operations to hand to a worker: [`Durability::Proposed`]. Offered again after
     /// each batch that leaves something in the mailbox.
     OfferBatch {
-        /// The entity.
+        /// The entity id.
         entity: EntityId,
     },
-    /// The turn of an instance that was ended from outside is not to be done any more, if it was offered:
-    /// [`Durability::Proposed`].
+    /// Withdraws any offered turn of an instance that was ended externally: [`Durability::Proposed`].
     WithdrawTurn {
-        /// The instance.
+        /// The instance id.
         instance: InstanceId,
     },
-    /// The same of an activity whose execution has ended: [`Durability::Committed`], so that it comes after
-    /// the offer.
+    /// Withdraws an activity whose execution has ended: [`Durability::Committed`], so that it follows the offer.
     WithdrawActivity {
         /// Identifies the scheduled activity.
         activity: ActivityKey,
     },
-    /// The answer to the entry's proposer: [`Durability::Committed`]. At most one an entry.
+    /// The reply to the entry's proposer: [`Durability::Committed`]. At most one per entry, or per result in a batch.
     Reply(Reply),
     /// New messages for a partition are in the outbox: [`Durability::Committed`].
     Send {
         /// The receiver.
         to: PartitionId,
-        /// The highest sequence number this entry made; later ones have causes of their own, which
-        /// may not be committed yet.
+        /// The highest sequence number that this entry allocated. Later messages come from entries that may be
+        /// uncommitted.
         upto: u64,
     },
-    /// Tell a sender what has arrived: [`Durability::Committed`].
+    /// Acknowledges messages to their sender: [`Durability::Committed`].
     Acknowledge {
         /// The sender.
         to: PartitionId,
         /// All messages up to and including this sequence number.
         upto: u64,
     },
-    /// An instance's status changed, or it was removed, for those who wait on it:
-    /// [`Durability::Committed`].
+    /// Notifies waiters that an instance changed status or was removed: [`Durability::Committed`].
     InstanceChanged {
-        /// The instance.
+        /// The instance id.
         instance: InstanceId,
-        /// What it is now; `None`: removed.
+        /// The new status; `None` if it was removed.
         status: Option<StatusName>,
     },
     /// A timer is due then: [`Durability::Proposed`]. The leader proposes `FireTimers` at that time.
     WakeAt(Timestamp),
-    /// A termination waits for a worker's answer: [`Durability::Proposed`]. The leader proposes
-    /// `ForceTerminate` if none comes in time.
+    /// A termination awaits a worker's confirmation: [`Durability::Proposed`]. The leader proposes `ForceTerminate`
+    /// after a timeout.
     AwaitTermination {
-        /// The instance.
+        /// The instance id.
         instance: InstanceId,
-        /// The execution that is to end.
+        /// The execution to terminate.
         execution: String,
     },
     /// The feed has events or dead letters to deliver: [`Durability::Committed`].
     FeedGrew(Growth),
     /// The schedule of this name has changed, and this is its next tick: [`Durability::Committed`].
     ScheduleMoved(String, Option<Timestamp>),
-    /// An entity or a schedule has started nothing, since this id is in use; neither waits for an answer:
+    /// A start by an entity or schedule, neither of which awaits a reply, was dropped because the id is in use:
     /// [`Durability::Committed`].
     StartDropped(InstanceId),
     /// The next bounded step of a cascade, for the leader to propose: [`Durability::Proposed`].
     FollowUp(Box<Command>),
 }
 
-/// What a feed has more of.
+/// What was added to a feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Growth {
     /// Lifecycle events.
     Events,
-    /// Dead letters that are wanted again.
+    /// Dead letters marked for redelivery.
     Letters,
 }
 
 impl Effect {
-    /// [`Self::FollowUp`], whose command is in a box: it is several times as large as any other effect.
+    /// Builds [`Self::FollowUp`]. The command is boxed because it is several times as large as any other effect.
     pub fn follow_up(command: Command) -> Self {
         Self::FollowUp(Box::new(command))
     }
@@ -144,55 +141,55 @@ impl Effect {
 /// The reply to an entry's proposer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Done, and this entry did it.
+    /// This entry made the change.
     Done,
-    /// Nothing had to change (already so, already finished, a repeat of an accepted answer).
+    /// Nothing had to change: the state already held, the instance had finished, or the result was a duplicate.
     Unchanged,
     /// An instance was created.
     Started {
-        /// The instance.
+        /// The instance id.
         instance: InstanceId,
         /// The entry that created it.
         by: LogId,
     },
     /// Instances removed by a purge.
     Purged {
-        /// How many.
+        /// The number of instances removed.
         count: u32,
     },
-    /// No, and nothing changed.
+    /// The command was refused, and nothing changed.
     Refused(Refusal),
 }
 
-/// A normal "no": the same on every replica.
+/// Why a command was refused. It is the same on every replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// No such instance.
     InstanceNotFound,
     /// An instance of this id exists and may not be replaced.
     InstanceExists,
-    /// The work item is another epoch's, another turn's or another execution's.
+    /// The work item belongs to another epoch, turn or execution.
     StaleWorkItem,
     /// The instance's inbox is full ([`crate::limits::INBOX_EVENTS_MAX`]).
     InboxFull,
-    /// The entry was decided under a lease that is over.
+    /// The entry was decided under a superseded lease.
     EpochOver,
     /// The instance has not ended, and only an ended one can be restarted under its own id.
     NotEnded,
     /// The instance has not failed, and only a failed one can be rewound.
     NotFailed,
-    /// The orchestration failed while it held locks on entities, which have been given to others, or waited for an
-    /// entity, which would do the operation twice.
+    /// The orchestration failed while it held entity locks, which have since been released, or while it awaited an
+    /// entity call, which would run twice.
     UsedEntities,
     /// The history is larger than one entry may rewrite ([`crate::limits::REWIND_BYTES_MAX`]).
     HistoryTooLarge,
     /// The entity's mailbox is full ([`crate::limits::MAILBOX_LENGTH_MAX`]).
     MailboxFull,
-    /// The partition has as many schedules as it may ([`crate::limits::SCHEDULES_MAX`]).
+    /// The partition has reached [`crate::limits::SCHEDULES_MAX`].
     TooManySchedules,
-    /// The schedule is no longer of the generation that the change was meant for.
+    /// The schedule no longer has the expected generation.
     ScheduleChanged,
-    /// The caller's key is remembered for a request with another name or input.
+    /// The idempotency key was used for a request with another name or input.
     KeyReused,
     /// A key or queue head no longer has the version that the transaction read.
     Conflict,
@@ -207,17 +204,17 @@ pub enum Refusal {
 pub struct Effects(Vec<Effect>);
 
 impl Effects {
-    /// Nothing to do.
+    /// An empty list.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// Adds one.
+    /// Appends an effect.
     pub fn push(&mut self, effect: Effect) {
         self.0.push(effect);
     }
 
-    /// In order.
+    /// Iterates over the effects in order.
     pub fn iter(&self) -> impl Iterator<Item = &Effect> {
         self.0.iter()
     }

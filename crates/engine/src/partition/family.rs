@@ -10,10 +10,10 @@ use crate::partition::state::instances::InstanceRow;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::{Key, Needs, Range, Transaction, WorkingSet, decode};
 
-/// A sub-orchestration as its parent knows it, and as it is sent to other nodes.
+/// A parent's record of a sub-orchestration. Also its wire format between nodes.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Child {
-    /// Its id; empty: it was removed, or never had one.
+    /// The child's id; empty if it was removed or never had one.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// The step that began it. An instance of that id with another parent is not this child.
@@ -21,7 +21,7 @@ pub struct Child {
     pub step: Parent,
 }
 
-/// Children of all executions of an instance, in the order in which they were asked for, after that of a step.
+/// Children of all executions of an instance, in scheduling order, starting after a given step.
 pub fn children(
     rows: &WorkingSet,
     id: &InstanceId,

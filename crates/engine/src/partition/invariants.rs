@@ -36,57 +36,57 @@ use crate::time::Timestamp;
 /// An invariant that does not hold, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Violation {
-    /// The kept state digest is not the sum over the rows.
+    /// The stored state digest is not the sum over the rows.
     DigestMatchesRows(String),
     /// The counts by status are not those of the instances, or that of stuck entities is wrong.
     CountsMatchInstances(String),
-    /// A history's chunks, events or bytes are not what its head says.
+    /// A history's chunks, events or bytes do not match its head.
     HistoryIsWhole(String),
-    /// An inbox's chunks or events are not what its head says.
+    /// An inbox's chunks or events do not match its head.
     InboxIsWhole(String),
-    /// A task has more outcomes than it was scheduled.
+    /// A task has more results than scheduling events.
     OneOutcomePerTask(String),
-    /// A timer fired before its time.
+    /// A timer fired early.
     TimersNeverEarly(String),
     /// An orchestration's clock stood still or went back.
     OrchestrationClockRises(String),
-    /// An execution has begun twice, or not with its beginning.
+    /// An execution has two start events, or does not begin with one.
     OneStartPerExecution(String),
-    /// The open tasks are not as many as the instance says.
+    /// An instance's open task counts do not match the rows.
     OpenTasksAreCounted(String),
-    /// A timer is found by due time and not by execution, or the reverse.
+    /// A timer is indexed by due time but not by execution, or the reverse.
     TimersAreTwoRows(String),
-    /// An outbox has a gap, or keeps what was acknowledged.
+    /// An outbox has a gap, or retains acknowledged messages.
     OutboxUntilAcknowledged(String),
-    /// An ended instance is not listed as such, or another is.
+    /// The index of finished instances has a missing or extra entry.
     FinishedListsEnded(String),
-    /// An instance is not on the list of its status, or another is.
+    /// The status index has a missing or extra entry.
     ListsMatchStatuses(String),
-    /// A termination waits without being found, or the reverse.
+    /// The index of pending terminations has a missing or extra entry.
     TerminationsAreFound(String),
-    /// An ended instance has waiting events or open tasks, or its history does not say so.
+    /// An ended instance has pending events or open tasks, or its history does not record the end.
     EndedIsQuiet(String),
-    /// Two instances share rows, or a number was not given yet.
+    /// Two instances share rows, or a number in use was never allocated.
     NumbersAreUnique(String),
     /// The feed has a gap, or a subscription's counts are not those of the rows.
     FeedIsContiguous(String),
-    /// An entity without a state, a lock or mail is kept, or a state without its entity.
+    /// An entity exists without state, a lock or queued items, or a state exists without its entity.
     EntitiesAreSomething(String),
-    /// A mailbox's chunks or items are not what its entity says.
+    /// A mailbox's chunks or items do not match its entity's row.
     MailboxIsWhole(String),
-    /// A lock is not listed, or another is, or a lock request counts that does not wait.
+    /// The lock index has a missing or extra entry, or a live lock request is not queued.
     LocksAreFound(String),
-    /// A free entity has not been given to the lock request that is first.
+    /// An unlocked entity has not granted the lock request at the head of its mailbox.
     FreeEntitiesAreTaken(String),
-    /// An instance waits for other calls than it says.
+    /// An instance's count of open entity calls is wrong.
     EntityCallsAreCounted(String),
-    /// A schedule is not found by its next tick, or another is.
+    /// The due-time index of schedules has a missing or extra entry.
     SchedulesAreTwoRows(String),
-    /// A tick was run before its time.
+    /// A tick fired early.
     TicksNeverEarly(String),
     /// A payload's reference count differs from the references in the rows.
     PayloadsAreCounted(String),
-    /// A large payload has other parts or bytes than its row says.
+    /// A large payload's parts or bytes do not match its row.
     PayloadsAreWhole(String),
     /// The idle index does not list exactly the unreferenced payloads.
     IdlePayloadsAreFound(String),
@@ -131,7 +131,7 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
         .or_else(|| all.instances().find_map(|instance| each.iter().find_map(|check| check(&all, &instance))))
 }
 
-/// What can be checked of the rows the last entry changed, without loading any.
+/// Checks the rows that the last entry changed, as far as possible without loading others.
 pub fn check_changed(rows: &WorkingSet) -> Option<Violation> {
     let all = Everything { rows };
     let instances = rows.changed().filter_map(|(key, value)| instance(key, value?));
@@ -197,7 +197,7 @@ impl Everything<'_> {
         items.skip(usize::try_from(head.skip()).unwrap_or(0)).map(InboxItem::read).collect()
     }
 
-    /// History and what waits for this execution.
+    /// The history plus this execution's inbox events.
     pub(crate) fn events(&self, row: &InstanceRow) -> Vec<HistoryEvent> {
         let waiting = self.waiting(row).into_iter().filter(|item| item.is_for(row.number));
         let waiting = waiting.filter_map(|item| HistoryEvent::decode(item.event).ok());
@@ -327,7 +327,7 @@ fn inbox_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
 }
 
 fn one_outcome_per_task(all: &Everything, instance: &Instance) -> Option<Violation> {
-    // Positive: scheduled, negative: answered; ids are used again, so they are counted.
+    // Scheduling adds one and a result subtracts one. Ids are reused, so a count is needed.
     let mut open: BTreeMap<(&str, i32), i64> = BTreeMap::new();
     for event in all.events(&instance.row) {
         let (task, step) = match &event.kind {
@@ -374,7 +374,7 @@ fn one_start_per_execution(all: &Everything, instance: &Instance) -> Option<Viol
     let events = all.events(&instance.row);
     let starts =
         events.iter().filter(|event| matches!(event.kind, Some(EventKind::ExecutionStarted(_)))).count();
-    // One that ended before its first turn never began.
+    // An instance that ended before its first turn has no start event.
     let holds = starts == 1 || (starts == 0 && instance.is_ended());
     unless(holds, Violation::OneStartPerExecution, || format!("{}: {starts} starts", instance.id))
 }

@@ -11,11 +11,11 @@ use crate::partition::state::listed::Listed;
 use crate::partition::view::{InstanceView, InstancesFilter, InstancesPage, Waiting, bare};
 use crate::rows::{KeyBuilder, Loaded, Range, Transaction};
 
-/// A page of instances ends with the one that brings their texts to this size: it may go to another node.
+/// A page ends once its instances' text reaches this size, because it may be sent to another node.
 pub(super) const PAGE_BYTES: usize = 3 << 20;
 
 impl InstanceView {
-    /// Bytes of what users have put into it: values, tags and failure.
+    /// Size of the user data: payloads, tags and failure.
     pub fn text_bytes(&self) -> usize {
         let Self { input, output, custom_status, tags, failure, .. } = self;
         let texts =
@@ -23,7 +23,7 @@ impl InstanceView {
         texts.map(String::len).sum::<usize>() + failure.as_ref().map_or(0, prost::Message::encoded_len)
     }
 
-    /// Bytes of what may be long in a list: its reason and its tags.
+    /// Size of the fields that may be long in a listing: reason and tags.
     pub fn listed_bytes(&self) -> usize {
         let reason = match &self.waiting {
             Waiting::Resume { reason } | Waiting::Stuck { reason } => reason.len(),
@@ -34,14 +34,14 @@ impl InstanceView {
 }
 
 impl InstancesFilter {
-    /// Whether an instance has the status and the time of creation that are wanted. Its id is not looked at.
+    /// Whether an instance's status and creation time match. The id is not checked.
     pub fn accepts(&self, view: &InstanceView) -> bool {
         (self.statuses.is_empty() || self.statuses.contains(&view.status))
             && self.created_from.is_none_or(|from| view.created >= from)
             && self.created_to.is_none_or(|to| view.created < to)
     }
 
-    /// The lists that hold all that is wanted; `None`: no lists do.
+    /// The status lists that cover all matches, or `None` if the index does not cover them.
     pub(super) fn lists(&self) -> Option<BTreeSet<Listed>> {
         let lists: Option<BTreeSet<Listed>> =
             self.statuses.iter().map(|status| Listed::of(*status)).collect();
@@ -96,7 +96,7 @@ fn ids(
         let id = |bytes: &[u8]| std::str::from_utf8(bytes.get(2..)?).ok().map(InstanceId::trusted);
         found.extend(page.iter().filter_map(|(key, _)| id(key.as_bytes())));
     }
-    // The first `rows` of each list are there, so the first `rows` of all are.
+    // The first `rows` of each list include the first `rows` of their union.
     let more = found.len() > rows;
     Ok((found.into_iter().take(rows).collect(), more))
 }

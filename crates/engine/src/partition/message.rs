@@ -12,12 +12,12 @@ use crate::partition::rerun::RewindChild;
 /// One message between partitions.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
-    /// What it says.
+    /// The message's content.
     #[prost(oneof = "MessageBody", tags = "1, 2, 3, 4, 5, 6, 10, 20, 21, 22, 23, 24, 25, 26")]
     pub body: Option<MessageBody>,
 }
 
-/// What one partition tells another.
+/// The kinds of [`Message`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum MessageBody {
     /// Create a sub-orchestration.
@@ -44,7 +44,7 @@ pub enum MessageBody {
     /// An operation for an entity.
     #[prost(message, tag = "20")]
     EntityOperation(EntityOperation),
-    /// What came of a call.
+    /// The result of an entity call.
     #[prost(message, tag = "21")]
     EntityReplied(EntityReplied),
     /// A lock request arrives at its next entity.
@@ -53,10 +53,10 @@ pub enum MessageBody {
     /// All locks of a section are held.
     #[prost(message, tag = "23")]
     LocksGranted(LocksGranted),
-    /// A section gives one lock back.
+    /// Releases one lock of a critical section.
     #[prost(message, tag = "24")]
     UnlockEntity(UnlockEntity),
-    /// A lock request is not wanted any more.
+    /// Cancels a lock request.
     #[prost(message, tag = "25")]
     CancelLocks(CancelLocks),
     /// An entity or a schedule starts an orchestration.
@@ -64,13 +64,13 @@ pub enum MessageBody {
     StartDetached(StartDetached),
 }
 
-/// Who started a sub-orchestration, and which of its tasks it is.
+/// The parent of a sub-orchestration, and the task that started it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Parent {
     /// The parent instance.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// The parent's execution: an end is reported to no other.
+    /// The parent's execution. No other is notified of the child's end.
     #[prost(string, tag = "2")]
     pub execution: String,
     /// The parent's name.
@@ -79,7 +79,7 @@ pub struct Parent {
     /// The parent's version.
     #[prost(string, optional, tag = "4")]
     pub version: Option<String>,
-    /// The parent's own number for the task.
+    /// The scheduling action's id in the parent.
     #[prost(int32, tag = "5")]
     pub task: i32,
     /// The entry that scheduled it (term, index, ordinal): tells two uses of one task number apart.
@@ -96,7 +96,7 @@ pub struct Parent {
 /// Creates a sub-orchestration.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StartChild {
-    /// Who asks.
+    /// The requesting orchestration.
     #[prost(message, required, tag = "1")]
     pub parent: Parent,
     /// The child instance.
@@ -108,7 +108,7 @@ pub struct StartChild {
     /// The orchestration's name.
     #[prost(string, tag = "4")]
     pub name: String,
-    /// The version asked for.
+    /// The requested version.
     #[prost(string, optional, tag = "5")]
     pub version: Option<String>,
     /// JSON text.
@@ -125,7 +125,7 @@ pub struct StartChild {
     pub replaces_finished: bool,
 }
 
-/// A sub-orchestration's end, told to its parent.
+/// Notifies a parent that its sub-orchestration has ended.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ChildEnded {
     /// As it was given in [`StartChild`].
@@ -156,13 +156,13 @@ pub struct TerminateInstance {
     /// The target.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// Set for a child: only this parent's child is meant, not a later instance of the same id.
+    /// If set, matches only this parent's child, not a later instance with the same id.
     #[prost(message, optional, tag = "2")]
     pub parent: Option<Parent>,
     /// JSON text.
     #[prost(string, optional, tag = "3")]
     pub output: Option<String>,
-    /// Its children too.
+    /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
 }
@@ -173,7 +173,7 @@ pub struct PurgeInstance {
     /// The target.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// Only this parent's child is meant.
+    /// The instance is purged only if it has this parent.
     #[prost(message, required, tag = "2")]
     pub parent: Parent,
 }

@@ -39,10 +39,10 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Cached, Needs, Transaction, WorkingSet};
 use crate::time::Timestamp;
 
-/// Which rows must be loaded before `command` can be applied at `at`, in this edition. Asked again after loading
-/// them, until nothing is missing: what is needed depends on what is found.
+/// The rows that must be loaded to apply `command` at `at` in the current edition. Call again after loading them until
+/// nothing is missing, since loaded rows can reveal further needs.
 pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
-    // The position only names new rows, which never need loading; any other does as well.
+    // The position only names new rows, which never need loading, so any position will do.
     let id = next_id(rows);
     id.and_then(|id| apply::run(rows, id, at, crate::catalog::EDITION, command)).err().unwrap_or_default()
 }
@@ -53,10 +53,10 @@ fn next_id(rows: &WorkingSet) -> Result<LogId, Needs> {
     Ok(LogId { term: last.term, index: last.index + 1 })
 }
 
-/// Applies an entry whose rows are loaded. Total: a "no" is a reply.
+/// Applies an entry whose rows are loaded. A refusal is a reply, not an error.
 ///
 /// # Panics
-/// Where a row is missing that [`needs`] asked for: the caller's error, and this replica must stop.
+/// If a row that [`needs`] listed is missing. That is a bug in the caller, and the replica must stop.
 pub fn apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Effects {
     match try_apply(rows, id, entry) {
         Ok(effects) => effects,
@@ -64,7 +64,7 @@ pub fn apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Effects {
     }
 }
 
-/// A reply for each that may wait for one.
+/// One reply per possible waiter.
 fn replies_max(entry: &Entry) -> usize {
     match &entry.command {
         Some(Command::CompleteActivities(command)) => command.outcomes.len(),
@@ -73,12 +73,11 @@ fn replies_max(entry: &Entry) -> usize {
     }
 }
 
-/// Applies an entry, or says which rows are missing and changes nothing: [`needs`] and [`apply`]
-/// in one pass.
+/// Applies an entry, or returns the missing rows and changes nothing: [`needs`] and [`apply`] in one pass.
 pub fn try_apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Result<Effects, Needs> {
     let (changes, effects) = match &entry.command {
         Some(command) => apply::run(rows, id, entry.at.into(), entry.edition, command)?,
-        // A command of a later version: nothing happens, on every replica alike.
+        // Every replica ignores a command of a later version.
         None => (state::State::begin(rows, id, entry.at.into())?.finish().0, Effects::none()),
     };
     changes.commit(rows);

@@ -22,9 +22,9 @@ use crate::partition::state::timers::DueRow;
 use crate::payload::{Reference, references};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// Rows a page looks at.
+/// Rows scanned per page.
 const PAGE_ROWS: usize = 64;
-/// Inbox chunks a page looks at: they are larger.
+/// Inbox chunks scanned per page; fewer, because they are larger.
 const PAGE_CHUNKS: usize = 16;
 
 /// Where the next page begins.
@@ -34,7 +34,7 @@ pub struct Cursor {
     from: Option<Key>,
 }
 
-/// The tables of pending work, in the order they are looked through.
+/// The tables of pending work, in scan order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WorkTable {
     Turns,
@@ -77,7 +77,7 @@ impl WorkTable {
     fn limit(self) -> usize {
         match self {
             Self::Turns | Self::Batches => PAGE_CHUNKS,
-            // Only the earliest is awaited; firing it names the next.
+            // Only the earliest is awaited; firing it schedules the next.
             Self::Timers | Self::Scheduled | Self::IdlePayloads => 1,
             Self::Activities | Self::Outbox | Self::Terminations | Self::Sweeps => PAGE_ROWS,
         }
@@ -131,7 +131,7 @@ pub fn outstanding(rows: &WorkingSet, cursor: Cursor) -> Result<(Effects, Option
     Ok((effects, next))
 }
 
-/// Instances whose inbox holds anything: any number of chunks, one offer each.
+/// Offers one turn per instance with a non-empty inbox, however many chunks it has.
 fn turns(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Loaded<Option<Key>> {
     let (owners, resume) = owners(page);
     let ids: Vec<InstanceId> = owners.iter().filter_map(|owner| InstanceId::parse(owner).ok()).collect();
@@ -150,7 +150,7 @@ fn turns(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Load
     Ok(resume)
 }
 
-/// Entities whose mailbox holds anything, as [`turns`]. One may be offered twice: it has two queues.
+/// Like [`turns`], for entities. An entity has two queues, so it may be offered twice.
 fn batches(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Loaded<Option<Key>> {
     let (owners, resume) = owners(page);
     let ids: Vec<EntityId> = owners.iter().filter_map(|owner| EntityId::parse(owner).ok()).collect();
@@ -168,7 +168,7 @@ fn batches(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Lo
     Ok(resume)
 }
 
-/// Whose chunks these are, and where the next other queue may begin.
+/// The owners of these chunks, and the key at which the next queue may begin.
 fn owners(page: &[(Key, Bytes)]) -> (Vec<String>, Option<Key>) {
     let mut owners: Vec<String> = Vec::new();
     let mut resume = None;
@@ -177,7 +177,7 @@ fn owners(page: &[(Key, Bytes)]) -> (Vec<String>, Option<Key>) {
         if owners.last() != Some(&chunk.owner) {
             owners.push(chunk.owner);
         }
-        // The rest of this queue is of no interest.
+        // Skip the rest of this queue.
         resume = number(key).map(|number| keys::of(key.room(), number).end());
     }
     (owners, resume)
@@ -234,8 +234,7 @@ pub(crate) fn outbox_page(
     Ok(page.iter().filter_map(|(key, bytes)| Some((sequence(key)?, decode(bytes)))).collect())
 }
 
-/// The large payloads that the messages for `to` from number `first` to `last` name, each with its
-/// message.
+/// The payload references in messages `first` through `last` for `to`, each with its message number.
 pub(crate) fn outbox_references(
     rows: &WorkingSet,
     to: PartitionId,

@@ -13,23 +13,23 @@ use crate::partition::state::payloads::PayloadRow;
 use crate::payload::{PayloadHash, references};
 use crate::rows::{Key, KeyBuilder, decode};
 
-/// A part of a large payload, ahead of the entry that names it. Parts are known by content and
-/// place, so any of them may come again, from anybody.
+/// Uploads part of a large payload, ahead of the entry that references it. Parts are identified by hash and offset, so
+/// any sender may repeat any part.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StorePayload {
-    /// The hash of the whole: 32 bytes.
+    /// The 32-byte hash of the whole payload.
     #[prost(bytes = "bytes", tag = "1")]
     pub hash: Bytes,
-    /// Bytes of the whole.
+    /// The size of the whole payload.
     #[prost(uint32, tag = "2")]
     pub bytes: u32,
-    /// Where the part begins: never beyond what is there.
+    /// The part's offset, never beyond the bytes already stored.
     #[prost(uint32, tag = "3")]
     pub offset: u32,
     /// The part.
     #[prost(bytes = "bytes", tag = "4")]
     pub part: Bytes,
-    /// How long the text is kept from now on although nothing names it, in milliseconds.
+    /// How long from now the payload is retained even if unreferenced.
     #[prost(uint64, tag = "5")]
     pub keep_ms: u64,
 }

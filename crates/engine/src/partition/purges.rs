@@ -18,7 +18,7 @@ pub struct PurgeRecord {
     /// Instance or entity id.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// Who asked for it.
+    /// The requester's name.
     #[prost(string, tag = "2")]
     pub caller: String,
     /// Log time of the entry.

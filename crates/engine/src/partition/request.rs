@@ -19,7 +19,7 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Of a start that is sent again. The first time it needs none: its execution tells it from others.
+    /// The id of a retried start. The first attempt needs none, because its execution id identifies it.
     pub fn of_start(execution: &str) -> Self {
         Self { source: execution.to_owned(), counter: 1 }
     }
@@ -44,11 +44,10 @@ impl RequestId {
 }
 
 impl Command {
-    /// A digest of the name and the input of a start, event or signal that has a caller's key. It
-    /// tells a repeat from another request with the same key (IETF, "The Idempotency-Key HTTP
-    /// Header Field", section 2.4), so what a gateway regenerates for each attempt is not in it.
-    /// Against mistakes, not against forgery. Stored: never to be changed. A schedule brings its
-    /// own.
+    /// A digest of the name and input of a start, event or signal that has an idempotency key. It distinguishes a retry
+    /// from another request with the same key (IETF, "The Idempotency-Key HTTP Header Field", section 2.4), so it omits
+    /// fields that a gateway regenerates per attempt. It detects mistakes, not forgery. It is stored and must never
+    /// change. A schedule command carries its own.
     pub fn fingerprint(&self) -> Option<u64> {
         let (request, name, input) = if let Self::StartOrchestration(start) = self {
             (&start.request, &start.name, &start.input)
@@ -70,7 +69,7 @@ impl Command {
         has_key.then(|| fmix64(fnv1a64(name.as_bytes())) ^ fnv1a64(input.as_bytes()))
     }
 
-    /// The place of a request id, where the command is a client's.
+    /// The request id field, if this is a client command.
     pub fn request_mut(&mut self) -> Option<&mut Option<RequestId>> {
         match self {
             Self::StartOrchestration(command) => Some(&mut command.request),

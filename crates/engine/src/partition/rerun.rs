@@ -8,7 +8,7 @@ use crate::partition::command::{RequestId, StartChild};
 /// Restarts a finished instance, keeping only its id, name, version, input and tags.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Restart {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`crate::partition::command::StartOrchestration::request`].
@@ -22,7 +22,7 @@ pub struct Restart {
 /// Resumes a failed instance by removing the failed steps from its history, so that they run again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Rewind {
-    /// The instance.
+    /// The instance id.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// See [`crate::partition::command::StartOrchestration::request`].
@@ -37,8 +37,8 @@ pub struct Rewind {
     pub all_failures: bool,
 }
 
-/// A rewound parent waits again for a child that had failed, or that it had stopped waiting for.
-/// One that failed is rewound too; one that is gone or was terminated is created again.
+/// A rewound parent again awaits a child that had failed or been abandoned. A failed child is rewound too; a missing or
+/// terminated one is recreated.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RewindChild {
     /// The child as it would be created, with the parent's new execution.

@@ -21,36 +21,36 @@ use crate::time::Timestamp;
 
 pub(crate) const SINGLETON: u8 = 0x58;
 
-/// Holds a singleton, for the first time or for longer, or lets it go.
+/// Acquires, extends or releases a singleton.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HoldSingleton {
-    /// Its name.
+    /// The singleton's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Set where a repeat of this call must not be a second one.
+    /// If set, deduplicates retries.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Who wants it: a name that no other program has.
+    /// A name unique to the requesting program.
     #[prost(string, tag = "3")]
     pub holder: String,
-    /// For how long; 0: no longer.
+    /// How long to hold it; 0 releases it.
     #[prost(uint32, tag = "4")]
     pub seconds: u32,
 }
 
-/// Who holds a singleton, as it is stored and sent to other nodes.
+/// A singleton's holder, as stored and sent to other nodes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Singleton {
     /// The holder's name.
     #[prost(string, tag = "1")]
     pub holder: String,
-    /// Higher than that of every holder before.
+    /// The fencing token, higher than that of every earlier holder.
     #[prost(uint64, tag = "2")]
     pub number: u64,
-    /// Since when.
+    /// When it was acquired.
     #[prost(message, required, tag = "3")]
     pub since: Moment,
-    /// Until when, unless it is held for longer.
+    /// When it expires, unless extended.
     #[prost(message, required, tag = "4")]
     pub until: Moment,
 }

@@ -33,21 +33,21 @@ use crate::time::Timestamp;
 /// A turn to hand to a worker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Turn {
-    /// The instance.
+    /// The instance id.
     pub instance: InstanceId,
-    /// Its execution.
+    /// The execution id.
     pub execution: Text,
     /// The turn's number in the execution, from 1.
     pub turn: u64,
     /// The orchestration's clock in this turn: the time of its `OrchestratorStarted`.
     pub started_at: Timestamp,
-    /// The same of the turn that it follows.
+    /// The orchestration's clock in the previous turn.
     pub follows: Option<Timestamp>,
-    /// How many inbox events the turn is given; goes back in the completion.
+    /// How many inbox events the turn receives. Echoed in its result.
     pub delivered: u32,
     /// Its orchestration's name.
     pub name: Text,
-    /// Its version.
+    /// The orchestration's version.
     pub version: Option<Text>,
     /// Committed events as stored: concatenated they are the encoding of
     /// `OrchestratorRequest.pastEvents`.
@@ -56,13 +56,11 @@ pub struct Turn {
     pub new_events: Vec<Bytes>,
     /// The W3C `traceparent` that the instance was started with.
     pub trace_parent: Option<String>,
-    /// What the worker returned with its last turn.
+    /// The trace context that the worker returned with its last turn.
     pub trace: Option<OrchestrationTraceContext>,
-    /// Bytes of the past. Where they are more than was asked for, no worker is sent them in one
-    /// message, and large payloads are left out of `past`.
+    /// The history's size. Above the requested limit it is never sent in one message, and `past` omits large payloads.
     pub past_bytes: usize,
-    /// Bytes of past and new events together. Above what a work item may have it is too large for a
-    /// worker that cannot stream history.
+    /// Total size of past and new events. Above the work item limit, the turn needs a worker that can stream history.
     pub bytes: usize,
 }
 
@@ -71,13 +69,13 @@ pub struct Turn {
 pub struct ActivityTask {
     /// Identifies the scheduled activity.
     pub key: ActivityKey,
-    /// The orchestration's own number for it.
+    /// The scheduling action's id.
     pub task: i32,
     /// The execution that scheduled it.
     pub execution: Text,
-    /// Its name.
+    /// The activity's name.
     pub name: Text,
-    /// Its own version.
+    /// The activity's own version.
     pub version: Option<Text>,
     /// JSON text.
     pub input: Option<String>,
@@ -87,18 +85,18 @@ pub struct ActivityTask {
     pub trace: Option<TraceContext>,
 }
 
-/// An instance as it stands.
+/// An instance's current state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InstanceView {
-    /// The instance.
+    /// The instance id.
     pub instance: InstanceId,
     /// Its orchestration's name.
     pub name: String,
-    /// Its version.
+    /// The orchestration's version.
     pub version: Option<String>,
-    /// Its execution.
+    /// The execution id.
     pub execution: String,
-    /// Where it is in its life.
+    /// The runtime status.
     pub status: StatusName,
     /// What it waits for.
     pub waiting: Waiting,
@@ -114,7 +112,7 @@ pub struct InstanceView {
     pub scheduled_start: Option<Timestamp>,
     /// User-defined key-value tags.
     pub tags: BTreeMap<String, String>,
-    /// Who started it, if an orchestration did.
+    /// The parent, if this is a sub-orchestration.
     pub parent: Option<Parent>,
     /// The turn that is due next.
     pub turn: u64,
@@ -124,44 +122,44 @@ pub struct InstanceView {
     pub history_events: u64,
     /// Bytes of its history.
     pub history_bytes: u64,
-    /// JSON text; only where values were asked for.
+    /// JSON text; set only if values were requested.
     pub input: Option<String>,
-    /// JSON text; only where values were asked for, and only once it ended.
+    /// JSON text; set only if values were requested and the instance has ended.
     pub output: Option<String>,
-    /// JSON text; always.
+    /// JSON text; included even if values were not requested.
     pub custom_status: Option<String>,
-    /// Why it failed; always.
+    /// Why it failed; included even if values were not requested.
     pub failure: Option<FailureDetails>,
 }
 
-/// Which instances are meant; what is empty or absent does not restrict.
+/// Selects instances. Empty or absent fields match everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InstancesFilter {
-    /// Only these.
+    /// The statuses to match.
     pub statuses: Vec<StatusName>,
-    /// Created then or later.
+    /// Inclusive lower bound of the creation time.
     pub created_from: Option<Timestamp>,
-    /// Created before.
+    /// Exclusive upper bound of the creation time.
     pub created_to: Option<Timestamp>,
-    /// Ids that begin so.
+    /// Id prefix.
     pub prefix: String,
 }
 
-/// A page of instances, without texts.
+/// A page of instances, without payloads.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InstancesPage {
-    /// In order of their ids; may be fewer than asked for, even none, although more follow.
+    /// In id order. May be short, or even empty, although more follow.
     pub instances: Vec<InstanceView>,
-    /// Where to go on; `None`: there are no more.
+    /// The cursor of the next page, if there is one.
     pub next: Option<InstanceId>,
 }
 
-/// One ended instance of a list by time.
+/// An entry in the index of finished instances by time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finished {
     /// When it ended.
     pub at: Timestamp,
-    /// The instance.
+    /// The instance id.
     pub instance: InstanceId,
     /// How it ended.
     pub status: StatusName,
@@ -172,18 +170,18 @@ pub struct Finished {
 pub struct RecordedEvent {
     /// An encoded `HistoryEvent`.
     pub event: Bytes,
-    /// Workers are sent it too.
+    /// Whether workers receive it.
     pub visible: bool,
 }
 
 /// A page of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryPage {
-    /// Whose execution it is.
+    /// The execution that the events belong to.
     pub execution: String,
     /// In order.
     pub events: Vec<RecordedEvent>,
-    /// Where to go on; `None`: there are no more.
+    /// The cursor of the next page, if there is one.
     pub next: Option<u64>,
 }
 
@@ -192,7 +190,7 @@ pub struct HistoryPage {
 pub struct Counts {
     /// By status.
     pub by_status: BTreeMap<StatusName, u64>,
-    /// Those of them that no worker can take.
+    /// Instances that no worker can run, also counted by status.
     pub stuck: u64,
     /// Entities that no worker can run.
     pub stuck_entities: u64,
@@ -200,22 +198,22 @@ pub struct Counts {
     pub has_locks: bool,
 }
 
-/// What a partition knows of itself.
+/// A partition's metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Meta {
     /// Which partition it is; `None` before its first `RaiseEpoch`.
     pub partition: Option<PartitionId>,
-    /// How many its hub has.
+    /// The hub's partition count.
     pub partitions: u32,
     /// Lineage, lease and the term of the last applied entry.
     pub epoch: Epoch,
     /// The owning site.
     pub owner: String,
-    /// The owning app; empty: every app's workers are given work.
+    /// The owner app. If empty, workers of any app receive work.
     pub app: String,
     /// The last applied entry.
     pub applied: LogId,
-    /// Its time.
+    /// The time of the last applied entry.
     pub at: Timestamp,
     /// The wrapping sum of `row_digest` over all rows but this one. Stale in [`WorkingSet::over_overlay`].
     pub digest: u64,
@@ -228,19 +226,19 @@ pub struct Meta {
 pub struct PayloadView {
     /// The content hash.
     pub hash: PayloadHash,
-    /// Bytes of the whole.
+    /// The size of the whole payload.
     pub bytes: u32,
-    /// Bytes that are here.
+    /// Bytes stored so far.
     pub stored: u32,
-    /// How often the other rows name it.
+    /// The number of references to it in other rows.
     pub references: u64,
 }
 
-/// Room left in a work item for what surrounds the events.
+/// Space reserved in a work item for everything but the events.
 const ENVELOPE_BYTES: usize = 8 << 10;
 
-/// The turn that can be handed out now, if there is one, in a work item of at most `bytes_max` where
-/// that can be. `epoch` must be the partition's own.
+/// The turn that is ready for dispatch, if any, limited to a work item of `bytes_max` if possible. `epoch` must be the
+/// partition's own.
 pub fn turn(
     rows: &WorkingSet,
     instance: &InstanceId,
@@ -362,7 +360,7 @@ fn new_events(
     Ok((delivered, if has_references { events_in_full(tx, events)? } else { events }))
 }
 
-/// The activity, if it is still to be run.
+/// The activity, if it is still pending.
 pub fn activity(rows: &WorkingSet, key: &ActivityKey) -> Result<Option<ActivityTask>, Needs> {
     let tx = Transaction::new(rows);
     let task = key.task();
@@ -395,7 +393,7 @@ pub fn activity(rows: &WorkingSet, key: &ActivityKey) -> Result<Option<ActivityT
     }))
 }
 
-/// The instance as it stands; inputs and outputs only with `with_values`.
+/// Looks up an instance, including its input and output if `with_values` is set.
 pub fn instance(
     rows: &WorkingSet,
     id: &InstanceId,
@@ -515,10 +513,10 @@ pub fn finished(
 
 /// A page of a history ends with the event that brings it to this size.
 const HISTORY_PAGE_BYTES: usize = 4 << 20;
-/// About so many short events fill a stored chunk. Those that a page is likely to need are asked for at once.
+/// Approximate number of short events per chunk, used to prefetch a page's chunks.
 const EVENTS_IN_A_CHUNK: usize = 64;
 
-/// Events of the present execution from `cursor` on: 0, or what the page before said.
+/// Events of the current execution from `cursor`, which is 0 or the previous page's `next`.
 pub fn history(
     rows: &WorkingSet,
     id: &InstanceId,
@@ -568,8 +566,8 @@ pub fn outbox(
     outbox_page(rows, to, after, limit)
 }
 
-/// The large payloads that the messages for `to` from number `first` to `last` name, each with the
-/// number of its message: their partition must have them first.
+/// The payload references in messages `first` through `last` for `to`, each with its message number. The receiver must
+/// have these payloads first.
 pub fn outbox_references(
     rows: &WorkingSet,
     to: PartitionId,
@@ -578,7 +576,7 @@ pub fn outbox_references(
     outstanding::outbox_references(rows, to, (first, last))
 }
 
-/// A large payload in parts as they are stored; `None` where it is not here wholly.
+/// The stored parts of a large payload; `None` if it is missing or incomplete.
 pub fn payload(rows: &WorkingSet, reference: Reference) -> Result<Option<Vec<Bytes>>, Needs> {
     payloads::parts(&Transaction::new(rows), reference)
 }
@@ -614,7 +612,7 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     })
 }
 
-/// What the partition knows of itself.
+/// Reads the partition's metadata.
 pub fn meta(rows: &WorkingSet) -> Result<Meta, Needs> {
     let row: Cached<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
     Ok(Meta {

@@ -16,23 +16,23 @@ pub enum Waiting {
     Nothing,
     /// Its scheduled start.
     Start(Timestamp),
-    /// A worker: it has a turn to hand out.
+    /// A worker, to run its next turn.
     Worker,
-    /// A person: it is suspended, for this reason.
+    /// A resume request, because it is suspended.
     Resume {
         /// As given with the suspension.
         reason: String,
     },
-    /// A person: no worker can take its turn.
+    /// An operator, because no worker can run its turn.
     Stuck {
-        /// What happened and what helps.
+        /// The cause and remedy.
         reason: String,
     },
     /// Its own tasks, or an external event where there are none.
     Tasks(OpenTasks),
 }
 
-/// What an instance has asked for and not been given.
+/// Counts of an instance's outstanding tasks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OpenTasks {
     /// Activities without an outcome.
@@ -41,9 +41,9 @@ pub struct OpenTasks {
     pub children: u32,
     /// Timers that have not fired.
     pub timers: u32,
-    /// Calls of entities without an answer.
+    /// Entity calls awaiting a reply.
     pub calls: u32,
-    /// Locks on entities that are asked for and not all held.
+    /// Requested entity locks, until all of them are held.
     pub locks: u32,
 }
 

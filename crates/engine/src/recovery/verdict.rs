@@ -40,7 +40,7 @@ pub enum Verdict {
     TailUnusable(Source),
     /// The result lacks an entry that is known to be committed.
     CommitMissing {
-        /// Who knows it.
+        /// The source that knows of the commit.
         known_to: Source,
         /// Its commit index.
         commit: u64,
@@ -87,7 +87,7 @@ impl Survivors {
 }
 
 impl Verdict {
-    /// What follows from this reason.
+    /// The loss that this reason implies.
     pub fn loss(self) -> Loss {
         match self {
             Self::EveryQuorumCovered => Loss::Impossible,

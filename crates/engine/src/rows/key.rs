@@ -9,17 +9,17 @@ use bytes::Bytes;
 use crate::rows::row_digest;
 use crate::time::Timestamp;
 
-/// Nearly all keys, those of timers too, are no longer than this and are kept in place: every command makes and compares
-/// dozens of them, and neither may cost an allocation or a look elsewhere in memory.
+/// Keys up to this size are stored inline. That covers nearly all, timer keys included. Every command builds and
+/// compares dozens, which must not allocate or follow a pointer.
 const SHORT_BYTES_MAX: usize = 46;
 /// Where the words of a short key begin; the last two overlap.
 const WORDS: [usize; 6] = [0, 8, 16, 24, 32, SHORT_BYTES_MAX - 8];
 
-/// The name of a row: ordered bytes, of which the first names the table.
+/// A row key: ordered bytes, the first of which is the table's tag.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(Form);
 
-/// Invariant: what fits a short key is one.
+/// Invariant: a key that fits uses the short form.
 #[derive(Clone, PartialEq, Eq)]
 enum Form {
     Short(Short),
@@ -47,14 +47,13 @@ impl Short {
         self.bytes.get(..usize::from(self.len)).unwrap_or_default()
     }
 
-    /// Eight bytes as a number that orders as they do.
+    /// Eight bytes as an integer with the same ordering.
     #[inline]
     fn word(&self, at: usize) -> u64 {
         self.bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |word| u64::from_be_bytes(*word))
     }
 
-    /// Orders as the bytes do, eight at a time: unused bytes are 0, and where one text is the beginning
-    /// of the other, the shorter comes first.
+    /// Compares lexicographically, eight bytes at a time. Unused bytes are 0, and a prefix sorts first.
     #[inline]
     fn order(&self, other: &Self) -> Ordering {
         for at in WORDS {
@@ -65,7 +64,7 @@ impl Short {
         self.len.cmp(&other.len)
     }
 
-    /// Puts more behind these bytes, if there is room.
+    /// Appends bytes, if they fit.
     #[inline]
     fn push(&mut self, more: &[u8]) -> Option<()> {
         let from = usize::from(self.len);
@@ -76,13 +75,13 @@ impl Short {
 }
 
 impl Key {
-    /// A key as it was stored.
+    /// Wraps a stored key.
     pub fn from_bytes(bytes: Bytes) -> Self {
         let mut short = Short::EMPTY;
         Self(short.push(&bytes).map_or(Form::Long(bytes), |()| Form::Short(short)))
     }
 
-    /// The bytes to store it under.
+    /// Borrows the stored form.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Short(short) => short.as_bytes(),
@@ -90,7 +89,7 @@ impl Key {
         }
     }
 
-    /// The bytes to store it under, to keep.
+    /// Converts to the stored form.
     pub fn into_bytes(self) -> Bytes {
         match self.0 {
             Form::Short(short) => Bytes::copy_from_slice(short.as_bytes()),
@@ -162,7 +161,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Builds keys part by part; numbers are stored so that bytes order as the numbers do.
+/// Builds keys part by part. Numbers use an order-preserving encoding.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyBuilder(Parts);
 
@@ -183,7 +182,7 @@ impl KeyBuilder {
         Self(Parts::Short(Short::EMPTY)).and(bytes)
     }
 
-    /// Inlined, a part of a fixed length is one move.
+    /// When inlined, appending a fixed-length part is one move instruction.
     #[inline(always)]
     fn and(mut self, more: &[u8]) -> Self {
         match &mut self.0 {
@@ -216,17 +215,17 @@ impl KeyBuilder {
         self.and(&[byte])
     }
 
-    /// Bytes of a length that all keys of the table share.
+    /// Appends bytes whose length is the same in all keys of the table.
     pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
         self.and(bytes)
     }
 
-    /// A text that is the key's last part.
+    /// Appends a string as the last part.
     pub(crate) fn text(self, text: &str) -> Self {
         self.and(text.as_bytes())
     }
 
-    /// A text with parts after it: length first, so that no text runs into its neighbour.
+    /// Appends a length-prefixed string, so that more parts can follow unambiguously.
     pub(crate) fn bounded_text(self, text: &str) -> Self {
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
         self.small(length).text(text)
@@ -245,7 +244,7 @@ impl KeyBuilder {
         })
     }
 
-    /// The first key after all that begin with what was built so far.
+    /// The first key after all keys with this prefix.
     pub(crate) fn end(self) -> Key {
         let mut bytes = self.key().as_bytes().to_vec();
         while let Some(last) = bytes.pop() {
@@ -258,14 +257,14 @@ impl KeyBuilder {
     }
 }
 
-/// A run of rows in key order.
+/// A range of rows in key order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Range {
-    /// The first key.
+    /// Inclusive start.
     pub from: Key,
-    /// Up to this key, which does not belong to it.
+    /// Exclusive end.
     pub to: Key,
-    /// At most so many rows.
+    /// Maximum number of rows.
     pub limit: usize,
 }
 
@@ -281,18 +280,18 @@ impl Range {
 pub struct Needs {
     /// Single rows, present or not.
     pub keys: Vec<Key>,
-    /// Runs of rows.
+    /// Ranges of rows.
     pub ranges: Vec<Range>,
 }
 
 impl Needs {
-    /// These are missing too.
+    /// Adds more missing rows.
     pub(crate) fn and(&mut self, mut more: Self) {
         self.keys.append(&mut more.keys);
         self.ranges.append(&mut more.ranges);
     }
 
-    /// Without repeats: many often miss the same row.
+    /// Removes duplicates, since many items often miss the same row.
     pub(crate) fn distinct(mut self) -> Self {
         self.keys.sort_unstable();
         self.keys.dedup();
@@ -301,7 +300,7 @@ impl Needs {
         self
     }
 
-    /// Nothing is missing.
+    /// Whether no rows are missing.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.ranges.is_empty()
     }
@@ -312,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_order_as_their_parts_do() {
+    fn keys_sort_by_their_parts() {
         let at = |seconds, nanos| KeyBuilder::room(9).time(Timestamp::new(seconds, nanos)).key();
         assert!(at(-5, 0) < at(0, 0) && at(0, 0) < at(0, 1) && at(0, 999_999_999) < at(1, 0));
         let number = |n| KeyBuilder::room(9).number(n).key();
@@ -320,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_the_same_and_orders_the_same_whether_it_is_kept_in_place_or_not() {
+    fn inline_and_heap_keys_compare_alike() {
         let of = |length: usize| KeyBuilder::room(9).text(&"k".repeat(length)).key();
         for length in SHORT_BYTES_MAX - 3..SHORT_BYTES_MAX + 3 {
             let key = of(length);
@@ -331,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn short_keys_order_as_their_bytes_do() {
+    fn short_keys_sort_by_their_bytes() {
         let texts = ["", "\0", "\0\0", "a", "a\0", "a\0b", "ab", "abcdefgh", "abcdefgh\0", "abcdefgi", "b"];
         let long = |last: char| format!("{}{last}", "k".repeat(SHORT_BYTES_MAX - 2));
         let texts: Vec<String> = texts.map(str::to_owned).into_iter().chain([long('a'), long('b')]).collect();

@@ -10,7 +10,7 @@ use crate::rows::key_map::KeyMap;
 use crate::rows::value::{Cached, Row, Value};
 use crate::rows::{Key, Needs, Range, WorkingSet};
 
-/// An answer, or the rows without which there is none.
+/// A result, or the rows that must be loaded first.
 pub(crate) type Loaded<T> = Result<T, Needs>;
 
 /// One entry's view of the working set, with its buffered writes.
@@ -30,7 +30,7 @@ impl<'a> Transaction<'a> {
         self.changes.reserve(rows);
     }
 
-    /// The rows without its changes.
+    /// The rows before this transaction's changes.
     pub(crate) fn before(&self) -> &'a WorkingSet {
         self.rows
     }
@@ -60,23 +60,23 @@ impl<'a> Transaction<'a> {
         Ok(self.value(key)?.map(Value::kept))
     }
 
-    /// How many rows it has changed so far: all of that is done again when one is missed.
+    /// Rows changed so far. A miss repeats all of that work.
     pub(crate) fn rows_changed(&self) -> usize {
         self.changes.len()
     }
 
-    /// Asks for all of these at once, so that they are not missed one by one.
+    /// Requests all of these rows at once, to avoid one miss each.
     pub(crate) fn want(&self, keys: impl IntoIterator<Item = Key>) -> Loaded<()> {
         let unknown = |key: &Key| self.rows.value(key).is_none() && self.changes.find(key).is_none();
         let keys: Vec<Key> = keys.into_iter().filter(unknown).collect();
         if keys.is_empty() { Ok(()) } else { Err(Needs { keys, ranges: Vec::new() }) }
     }
 
-    /// The rows of a range as they stand, at most its limit.
+    /// The current rows of a range, up to its limit.
     pub(crate) fn range(&self, range: &Range) -> Loaded<Vec<(Key, Bytes)>> {
         let known = self.rows.known_from(&range.from).min(range.to.clone());
         let mut rows = Vec::new();
-        // A removed row takes no place, so rows behind the limit may move up: look further.
+        // Removed rows do not count towards the limit, so read further.
         let removed = self.changes.iter().filter(|(_, _, value)| value.is_none()).count();
         for (key, value) in self.rows.between(&range.from, &known).take(range.limit.saturating_add(removed)) {
             if self.changes.find(key).is_none() {
@@ -110,7 +110,7 @@ impl<'a> Transaction<'a> {
         self.put_value(key, bytes.into())
     }
 
-    /// Puts bytes behind those of a row that exists; how many it has then. Only the first time in an entry copies it.
+    /// Appends to an existing row and returns its new size. Only the first append in an entry copies the row.
     pub(crate) fn append(&mut self, key: Key, more: &impl Message) -> Loaded<usize> {
         let before = match self.changes.find(&key) {
             Some(slot) => self.changes.at_mut(slot).take().map(Value::into_bytes),
@@ -169,8 +169,8 @@ impl<'a> Transaction<'a> {
         })
     }
 
-    /// Shows each row whose bytes are not what they were: before, and now. A plain value may be shown as absent, so
-    /// this serves only to count payload references.
+    /// Visits the old and new bytes of each changed row. A plain value may appear as absent, so this serves only to
+    /// count payload references.
     pub(crate) fn changed(&self, mut visit: impl FnMut(&Key, Option<&Bytes>, Option<&Bytes>)) {
         for (_, key, value) in self.changes.iter() {
             let before = self.rows.value(key).flatten().and_then(Value::eager_bytes);
@@ -181,12 +181,12 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// As if nothing had been changed.
+    /// Discards all changes.
     pub(crate) fn undo(&mut self) {
         self.changes = KeyMap::default();
     }
 
-    /// The changes to commit, free of the working set they were made from.
+    /// Returns the changes to commit, and releases the working set.
     pub(crate) fn seal(self) -> Changes {
         Changes(self.changes)
     }
@@ -197,13 +197,13 @@ fn missing(key: &Key) -> Needs {
     Needs { keys: vec![key.clone()], ranges: Vec::new() }
 }
 
-/// What a finished transaction leaves behind.
+/// The writes of a finished transaction.
 #[derive(Debug)]
 pub(crate) struct Changes(KeyMap<Option<Value>>);
 
 impl Changes {
-    /// Makes them the state. `own` is told by how much they move the state digest and gives the row
-    /// that holds it, which is not part of it.
+    /// Applies the writes. `own` receives the change in the state digest and returns the meta row, which the digest
+    /// excludes.
     pub(crate) fn commit(self, rows: &mut WorkingSet, own: impl FnOnce(u64) -> (Key, Value)) {
         rows.commit(self.0, own);
     }

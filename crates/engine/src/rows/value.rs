@@ -13,10 +13,9 @@ use prost::{DecodeError, Message};
 
 use crate::payload;
 
-/// A kind of row: what is stored under the keys of one table.
+/// The row type of a table.
 pub(crate) trait Row: Message + Default + Clone + PartialEq + 'static {
-    /// Reads it from a slice, which is faster than from shared bytes. Rows that keep parts of those
-    /// bytes read them as they are.
+    /// Decodes from a slice, which is faster than from `Bytes`. Rows that retain parts of the buffer override this.
     fn read(bytes: &Bytes) -> Result<Self, DecodeError> {
         Self::decode(bytes.as_ref())
     }
@@ -41,7 +40,7 @@ struct Decoded<R> {
     bytes: OnceLock<Bytes>,
 }
 
-/// A copy is about to change, so it leaves the bytes behind.
+/// A clone is about to change, so it drops the cached encoding.
 impl<R: Clone> Clone for Decoded<R> {
     #[inline]
     fn clone(&self) -> Self {
@@ -126,7 +125,7 @@ impl Value {
         Self::keeping(kept, plain)
     }
 
-    /// Stored bytes, and what they were read as.
+    /// Pairs stored bytes with their decoded row.
     pub(crate) fn read_as<R: Row>(bytes: Bytes, row: R) -> Self {
         Self::keeping(Arc::new(Decoded { row, bytes: OnceLock::from(bytes) }), None)
     }
@@ -186,7 +185,7 @@ impl Value {
         Cached::from(decode::<R>(self.bytes()))
     }
 
-    /// What it takes in memory.
+    /// Its memory use in bytes.
     #[inline]
     pub(super) fn weight(&self) -> usize {
         match &self.0 {

@@ -17,10 +17,10 @@ use crate::rows::{Key, Range, Value};
 /// What an entry changed: each row's new bytes, or `None` where it was removed.
 pub type WriteSet = Vec<(Key, Option<Bytes>)>;
 
-/// A stored row that is no row: this replica must not go on.
+/// A stored row is invalid, and the replica must stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Corrupt {
-    /// Which row.
+    /// The row's key.
     pub key: Key,
     /// What is wrong with it.
     pub reason: String,
@@ -67,7 +67,7 @@ impl Change {
         Self { key, old: old.map(Value::from), new: new.map(Value::from) }
     }
 
-    /// By how much it moves the state digest.
+    /// The resulting change in the state digest.
     fn digest(&self) -> u64 {
         let of = |value: Option<&Value>| value.map_or(0, |value| row_digest(&self.key, value.bytes()));
         of(self.new.as_ref()).wrapping_sub(of(self.old.as_ref()))
@@ -81,7 +81,7 @@ enum Mode {
     OverOverlay,
 }
 
-/// Changes for which room is kept between entries.
+/// Capacity of the change buffer that is retained between entries.
 const SPARE_CHANGES_MAX: usize = 512;
 /// The most that an eviction frees beyond what it must.
 const EVICTION_SLACK_BYTES: usize = 256 << 10;
@@ -118,8 +118,7 @@ impl WorkingSet {
         *self = Self { mode: self.mode, ..Self::default() };
     }
 
-    /// Takes a row from the store; `None`: the store has no such row. A row that is already in
-    /// memory is newer and stays.
+    /// Loads a row from the store, or `None` if the store lacks it. A row already in memory is newer and is kept.
     pub fn load(&mut self, key: Key, value: Option<Bytes>) -> Result<(), Corrupt> {
         if self.cells.find(&key).is_none() {
             let value = value.map(|value| format::checked(&key, value)).transpose();
@@ -146,8 +145,8 @@ impl WorkingSet {
         value
     }
 
-    /// Takes the store's rows of `range`, in order. If there are fewer than the range's limit, the
-    /// store has no more. The knowledge that no row is missing in between holds until the next change.
+    /// Loads the store's rows of `range`, in order. Fewer rows than the limit means that the store has no more. The
+    /// range counts as complete until the next change.
     pub fn load_range(&mut self, range: &Range, rows: Vec<(Key, Bytes)>) -> Result<(), Corrupt> {
         let full = rows.len() >= range.limit;
         let to = match rows.last() {
@@ -169,17 +168,17 @@ impl WorkingSet {
         Ok(())
     }
 
-    /// What the last entry changed in a standalone set, in key order with the meta row last; empty when asked again.
+    /// Drains the last entry's changes from a standalone set, in key order with the meta row last.
     pub fn take_writes(&mut self) -> WriteSet {
         self.take_changes().map(|change| (change.key, change.new.map(Value::into_bytes))).collect()
     }
 
-    /// What the last entry changed, for the overlay; empty when asked again.
+    /// Drains the last entry's changes, for the overlay.
     pub fn take_changes(&mut self) -> impl Iterator<Item = Change> {
         self.written.drain(..)
     }
 
-    /// Forgets rows, least recently loaded or written first, until at most `bytes_max` are held. Not between `needs`
+    /// Evicts the least recently loaded or written rows until at most `bytes_max` are held. Do not call between `needs`
     /// and `apply`.
     pub fn evict(&mut self, bytes_max: usize) {
         if self.bytes() <= bytes_max {
@@ -204,8 +203,8 @@ impl WorkingSet {
         }
     }
 
-    /// Forgets which ranges are whole, where that is known of many: only a change would, and rows may be read for days
-    /// without one. Not between `needs` and `apply`.
+    /// Clears the list of complete ranges if it is long. Otherwise only a change clears it, and reads may go on for
+    /// days without one. Do not call between `needs` and `apply`.
     pub fn forget_many_ranges(&mut self) {
         const RANGES_MAX: usize = 64;
         if self.covered.len() > RANGES_MAX {
@@ -213,7 +212,7 @@ impl WorkingSet {
         }
     }
 
-    /// About how much memory it holds.
+    /// Approximate memory use.
     pub fn bytes(&self) -> usize {
         self.cells.bytes()
     }
@@ -248,7 +247,7 @@ impl WorkingSet {
         run.into_iter().flatten().filter_map(move |(key, slot)| Some((key, self.cells.value(*slot)?.bytes())))
     }
 
-    /// Up to where, from `from` on, no row can be missing.
+    /// The end of the fully loaded range that starts at `from`.
     pub(super) fn known_from(&self, from: &Key) -> Key {
         let mut known = from.clone();
         // Few ranges are loaded between two entries; each pass extends by at least one or ends.
@@ -258,8 +257,8 @@ impl WorkingSet {
         known
     }
 
-    /// Makes one entry's changes the state; then the meta row, which `own` makes of how much they move the state
-    /// digest. Over an overlay that is given as 0.
+    /// Applies one entry's changes, then the meta row that `own` builds from the change in the state digest. Over an
+    /// overlay, `own` receives 0.
     pub(super) fn commit(&mut self, changes: KeyMap<Option<Value>>, own: impl FnOnce(u64) -> (Key, Value)) {
         self.forget_ranges();
         self.written.clear();

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use crate::id::NodeId;
 
-/// Clocks that are no further apart say the same.
+/// Clocks within this distance agree.
 pub const AGREES: Duration = Duration::from_secs(1);
-/// An answer that comes so soon tells the time well within that.
+/// A reply this fast gives the time well within [`AGREES`].
 const PROMPT: Duration = Duration::from_millis(500);
-/// Two clocks that go forward are apart by a part of a second after so long.
+/// Two monotonic clocks drift apart by a fraction of a second in this time.
 const KEPT: Duration = Duration::from_secs(60 * 60);
 
 /// Per node: its wall-clock time at the origin of the local monotonic clock, and when that was
@@ -36,9 +36,9 @@ impl Clocks {
         self.0.insert(from, (began, now));
     }
 
-    /// What the wall clocks of more than half of the seeds showed when this node's own clock that goes forward began.
-    /// `own`: what that of this node would have shown. Where they contradict each other, the earliest of them: then
-    /// something happens late at worst, and nothing too early. `None`: too few have said so.
+    /// The wall-clock time of a quorum of seed nodes at the origin of the local monotonic clock. `own` is this node's
+    /// value. If they disagree, returns the earliest, so that events may be late but never early. `None` if too few
+    /// have reported.
     pub fn began(
         &self,
         (me, own): (NodeId, Duration),
@@ -51,7 +51,7 @@ impl Clocks {
         if all.is_empty() {
             return None;
         }
-        // An only seed is one clock as well, and no better than this node's.
+        // A sole seed node's clock is no more reliable than this node's.
         let is_beside_one = seeds.len() == 1;
         all.extend((is_beside_one || seeds.contains(&me)).then_some(own));
         let half = (seeds.len() + usize::from(is_beside_one)) / 2;
@@ -59,7 +59,7 @@ impl Clocks {
             return None;
         }
         all.sort_unstable();
-        // Whatever more than half of them say, the one in the middle says.
+        // If a majority agrees, it includes the median.
         let middle = *all.get(all.len() / 2)?;
         let agree = all.iter().filter(|began| began.abs_diff(middle) <= AGREES).count();
         if agree > half { Some(middle) } else { all.first().copied() }
@@ -72,7 +72,7 @@ mod tests {
 
     const HOUR: u64 = 3600;
 
-    /// What this node, number 1, takes for the time at second 100 of its clock, where seeds say these times.
+    /// Node 1's cluster time at second 100 of its clock, given the times that the seed nodes report.
     fn time(seeds: u64, own: u64, others: &[u64]) -> Option<u64> {
         let at = Duration::from_secs(100);
         let mut clocks = Clocks::default();
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_what_more_than_half_of_the_seeds_say() {
+    fn cluster_time_follows_a_quorum_of_seed_nodes() {
         let now = 9 * HOUR;
         assert_eq!(time(3, now + HOUR, &[now, now + 1]), Some(now + 1), "this node's clock is wrong");
         assert_eq!(time(3, now, &[now, now - HOUR]), Some(now), "another's is");
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_earliest_clock_counts_where_they_contradict_each_other_and_none_where_too_few_are_heard() {
+    fn the_earliest_clock_wins_a_disagreement_and_too_few_reports_give_no_time() {
         let now = 9 * HOUR;
         assert_eq!(time(3, now + HOUR, &[now]), Some(now), "one against one");
         assert_eq!(time(3, now, &[now + HOUR]), Some(now));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_are_slow_in_one_direction_move_no_clock_that_is_right() {
+    fn asymmetric_delays_do_not_move_a_correct_clock() {
         let (mut clocks, at) = (Clocks::default(), Duration::from_secs);
         let mut hear = |asked, wall, now| {
             (2..=3).for_each(|seed| clocks.heard(NodeId(seed), (at(asked), at(now)), at(wall)));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_only_seed_does_not_put_another_nodes_clock_forward() {
+    fn a_sole_seed_node_does_not_advance_another_nodes_clock() {
         let time = |own: u64, seed: u64| {
             let (mut clocks, at) = (Clocks::default(), Duration::ZERO);
             clocks.heard(NodeId(1), (at, at), Duration::from_secs(seed));

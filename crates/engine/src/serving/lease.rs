@@ -16,7 +16,7 @@ use crate::mutants;
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lease {
     seeds: BTreeSet<NodeId>,
-    /// Until when each node that was asked lets this one serve.
+    /// The expiry time of each node's grant.
     granted: BTreeMap<NodeId, Duration>,
     lineages: Lineages,
     /// Fences read from the catalog. No grant counts until they are adopted.
@@ -25,18 +25,18 @@ pub struct Lease {
     until: Duration,
 }
 
-/// What follows from a grant.
+/// The outcome of a grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Heard {
     /// The node may serve until then.
     Until(Duration),
-    /// Histories are over, of which this node may have replicas. The grant counts for nothing: these go first, then
-    /// [`Lease::adopt`], and the next one counts.
+    /// Lineages have ended of which this node may have replicas, so the grant is ignored. Drop those replicas and call
+    /// [`Lease::adopt`]; the next grant then counts.
     News(Lineages),
 }
 
 impl Lease {
-    /// These are the seeds from now on.
+    /// Replaces the seed set.
     pub fn know(&mut self, seeds: BTreeSet<NodeId>) {
         self.granted.retain(|node, _| seeds.contains(node));
         self.seeds = seeds;
@@ -54,29 +54,29 @@ impl Lease {
         self.until <= self.majority().max(now) || mutants::active(mutants::SEED_SET_REPORTED_EARLY)
     }
 
-    /// Whom to ask.
+    /// The nodes to request grants from.
     pub fn seeds(&self) -> &BTreeSet<NodeId> {
         &self.seeds
     }
 
-    /// Those of them that do not let this node serve at `now`.
+    /// The seed nodes without a valid grant at `now`.
     pub fn missing(&self, now: Duration) -> impl Iterator<Item = NodeId> {
         let lets = move |seed: &&NodeId| self.granted.get(seed).is_some_and(|until| *until > now);
         self.seeds.iter().filter(move |seed| !lets(seed)).copied()
     }
 
-    /// Until when this node may serve; not at all, where that is zero.
+    /// The lease's expiry time; zero if there is no lease.
     pub fn until(&self) -> Duration {
         self.until
     }
 
-    /// What to say when asking, see [`super::seed::Seed::grant`].
+    /// The value to send with a request; see [`super::seed::Seed::grant`].
     pub fn mark(&self) -> u64 {
         self.lineages.mark()
     }
 
-    /// A seed lets this node serve, which asked for it at `asked`. `margin`: by how much less the node's clock may
-    /// advance in that time.
+    /// Records a seed node's grant, requested at `asked`. `margin` is how far the local clock may fall behind during
+    /// the lease.
     pub fn granted(
         &mut self,
         seed: NodeId,
@@ -102,19 +102,19 @@ impl Lease {
         Heard::Until(self.until)
     }
 
-    /// Until when more than half of the seeds let this node serve.
+    /// The time until which a quorum of grants is valid.
     fn majority(&self) -> Duration {
         let mut granted: Vec<Duration> = self.granted.values().copied().collect();
         granted.sort_unstable_by(|a, b| b.cmp(a));
         granted.get(self.seeds.len() / 2).copied().unwrap_or_default()
     }
 
-    /// Nothing here goes on with these histories any more.
+    /// Records that this node no longer runs the ended lineages.
     pub fn adopt(&mut self, news: &Lineages) {
         news.iter().for_each(|(group, lineage)| self.lineages.raise(group, lineage));
     }
 
-    /// What this node knows to be over.
+    /// The lineage changes that this node has adopted.
     pub fn lineages(&self) -> &Lineages {
         &self.lineages
     }
@@ -134,7 +134,7 @@ mod tests {
         seeds.iter().copied().map(NodeId).collect()
     }
 
-    /// Until which second the node may serve once a seed has granted it ten of them.
+    /// Applies a ten-second grant, and returns the second at which the lease expires.
     fn ask(lease: &mut Lease, seed: u64, asked: u64) -> u64 {
         let grant = Grant { length: second(10), ..Grant::default() };
         match lease.granted(NodeId(seed), (second(asked), second(asked)), &grant, MARGIN) {
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_serves_for_as_long_as_more_than_half_of_the_seeds_let_it() {
+    fn a_node_serves_while_it_has_grants_from_a_quorum() {
         let mut lease = Lease::default();
         lease.know(of(&[1, 2, 3]));
         assert_eq!(ask(&mut lease, 1, 5), 0, "one of three");
@@ -158,14 +158,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_its_own_only_seed_asks_nobody_else() {
+    fn a_sole_seed_node_needs_no_other_grant() {
         let mut lease = Lease::default();
         lease.know(of(&[1]));
         assert_eq!(ask(&mut lease, 1, 5), 14);
     }
 
     #[test]
-    fn what_was_granted_stays_when_others_become_seeds() {
+    fn a_lease_stays_valid_when_the_seed_set_changes() {
         let mut lease = Lease::default();
         lease.know(of(&[1]));
         assert_eq!(ask(&mut lease, 1, 5), 14);

@@ -21,36 +21,36 @@ use crate::id::{HubId, Lineage, PartitionId, fmix64};
 /// A partition's group; hub 0 is the catalog.
 pub type Group = (HubId, PartitionId);
 
-/// What groups that have begun a new history stand on now. Most never have, and are not in here.
+/// The current lineage of each group that has started a new one. Most never have, and are omitted.
 ///
 /// Invariant: a group's lineage never decreases.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lineages(BTreeMap<Group, Lineage>);
 
 impl Lineages {
-    /// A group stands on this lineage, unless on a later one.
+    /// Raises a group's lineage to at least `lineage`.
     pub fn raise(&mut self, group: Group, lineage: Lineage) {
         let own = self.0.entry(group).or_insert(lineage);
         *own = lineage.max(*own);
     }
 
-    /// Whether a group's history still counts.
+    /// Whether a group's lineage is still valid.
     pub fn count(&self, group: Group, lineage: Lineage) -> bool {
         self.0.get(&group).is_none_or(|own| *own <= lineage)
     }
 
-    /// Whether a group is known to stand on this lineage or a later one.
+    /// Whether a group is known to have this lineage or a later one.
     pub fn knows(&self, group: Group, lineage: Lineage) -> bool {
         self.0.get(&group).is_some_and(|own| *own >= lineage)
     }
 
-    /// What others know and this does not.
+    /// The lineages in `others` that are new to this set.
     pub fn news_in(&self, others: &Self) -> Self {
         let is_news = |(group, lineage): &(&Group, &Lineage)| self.0.get(group) < Some(*lineage);
         Self(others.0.iter().filter(is_news).map(|(group, lineage)| (*group, *lineage)).collect())
     }
 
-    /// A number that is another one where others are known, so that most need not be said.
+    /// A fingerprint of the set, which avoids sending it when it is unchanged.
     pub fn mark(&self) -> u64 {
         let mix = |((hub, partition), lineage): (Group, Lineage)| {
             fmix64((u64::from(hub.0) << 32 | u64::from(partition.0)) ^ fmix64(lineage.0))
@@ -58,7 +58,7 @@ impl Lineages {
         self.iter().map(mix).fold(0, u64::wrapping_add)
     }
 
-    /// Whether there is none.
+    /// Whether no group has a new lineage.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

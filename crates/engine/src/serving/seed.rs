@@ -16,32 +16,32 @@ use crate::mutants;
 pub struct Seed {
     /// How long a lease lasts.
     length: Duration,
-    /// How long one lasts at most that a process before this one granted.
+    /// The longest lease that an earlier process may have granted.
     longest: Duration,
     lineages: Lineages,
-    /// When this process began: what was granted before is not known.
+    /// When this process started. Earlier grants are unknown.
     began: Duration,
     /// When this process learned of each new lineage.
     raised: BTreeMap<Group, Duration>,
 }
 
-/// What a node is granted.
+/// A node lease grant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant {
-    /// For so long, counted from when the node asked.
+    /// Counted from the time of the request.
     pub length: Duration,
-    /// Histories that are over, where the node may not know of all.
+    /// Lineage changes, if the requester may be missing some.
     pub lineages: Lineages,
 }
 
 impl Seed {
-    /// A seed that begins at `now` and has kept `lineages`. Its leases last for `length`; those of its earlier
-    /// processes for `longest` at most.
+    /// A seed node that starts at `now` with the persisted `lineages`. Its leases last for `length`, and those of its
+    /// earlier processes for at most `longest`.
     pub fn new((length, longest): (Duration, Duration), lineages: Lineages, now: Duration) -> Self {
         Self { length, longest, lineages, began: now, raised: BTreeMap::new() }
     }
 
-    /// What a node gets that knows lineages of this [`Lineages::mark`].
+    /// The grant for a node whose lineages have this [`Lineages::mark`].
     pub fn grant(&self, mark: u64) -> Grant {
         let knows_all = mark == self.lineages.mark();
         let lineages = if knows_all { Lineages::default() } else { self.lineages.clone() };
@@ -56,12 +56,12 @@ impl Seed {
         }
     }
 
-    /// What it knows.
+    /// The lineage changes that this seed node knows.
     pub fn lineages(&self) -> &Lineages {
         &self.lineages
     }
 
-    /// Whether no node that goes on with an older history of a group has a lease of this seed any more.
+    /// Whether all of this seed node's grants to nodes that run an older lineage of the group have expired.
     pub fn is_over(&self, group: Group, lineage: Lineage, now: Duration) -> bool {
         let before =
             self.began + self.longest <= now || mutants::active(mutants::SEED_FORGETS_WHAT_IT_GRANTED);

@@ -1,7 +1,7 @@
 //! The catalog: transcripts of nodes and placements, and random histories in which all invariants hold.
 //!
-//! Not here: hubs that come and go (`catalog::tests` in the crate). A machine loads exactly what is asked
-//! for and forgets all of it after each entry, so a row that is touched without being asked for is found.
+//! `catalog::tests` in the crate covers hub creation and removal. The test machine loads only the requested rows and
+//! evicts them after each entry, which exposes any access to an unrequested row.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,7 +22,7 @@ use crate::{lease, operation_words, placement};
 pub(crate) struct Machine {
     store: BTreeMap<Bytes, Bytes>,
     pub(crate) index: u64,
-    /// What it has applied, as bytes.
+    /// The applied entries, encoded.
     pub(crate) log: Vec<(LogId, Bytes)>,
 }
 
@@ -61,7 +61,7 @@ impl Machine {
         rows
     }
 
-    /// Applies a command and says what its author is told; afterwards all invariants hold.
+    /// Applies a command, checks all invariants, and returns the reply.
     pub(crate) fn apply(&mut self, command: Command) -> Reply {
         self.index += 1;
         let at = Timestamp::new(i64::try_from(self.index).unwrap(), 0);
@@ -93,7 +93,7 @@ pub(crate) fn numbers(list: &str) -> Vec<u64> {
     list.split(',').filter(|number| !number.is_empty()).map(|number| number.parse().unwrap()).collect()
 }
 
-/// A line of a transcript: a verb, what it is about, and `key=value`s.
+/// A transcript line: a verb, its target, and `key=value` pairs.
 pub(crate) struct Line<'a>(Vec<&'a str>);
 
 impl<'a> Line<'a> {
@@ -199,7 +199,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// `call=`: the number that a gateway has given it.
+    /// `call=`: the gateway-assigned request number.
     fn request(&self) -> Option<RequestId> {
         Some(RequestId { source: "1.a".to_owned(), counter: self.value("call").parse().ok()? })
     }
@@ -211,7 +211,7 @@ impl<'a> Line<'a> {
         health::About { subject: kind.into(), source: self.word(1), property: self.word(2) }
     }
 
-    /// What is about the whole cluster.
+    /// Parses a cluster-wide command.
     fn of_charter(&self) -> Command {
         let (verb, name) = (self.word(0), self.word(1));
         match verb.as_str() {
@@ -356,7 +356,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
     }
 }
 
-/// All that a transcript proposes, in order.
+/// The commands that a transcript proposes, in order.
 pub(crate) fn proposed(name: &str) -> Vec<Command> {
     let text = transcript(name);
     let blocks = text.split("\n\n").filter_map(|block| block.split_once("\n----"));
@@ -385,12 +385,12 @@ pub(crate) fn proposed(name: &str) -> Vec<Command> {
     lines.filter(is_command).map(|line| Line::of(line).command()).collect()
 }
 
-/// Runs a transcript's commands and tells what happens.
+/// Runs a transcript's commands and returns the output.
 pub(crate) fn tell(text: &str) -> String {
     play(&mut Machine::default(), text)
 }
 
-/// The same, with a machine that is looked at afterwards.
+/// Like [`tell`], on a machine that the caller can inspect afterwards.
 pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {
@@ -451,7 +451,7 @@ pub(crate) fn transcript(name: &str) -> String {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "transcripts are files of the source tree")]
-fn each_transcript_tells_what_happens() {
+fn each_transcript_matches_its_recorded_output() {
     for name in TRANSCRIPTS {
         let text = transcript(name);
         let found = tell(&text);
@@ -513,7 +513,7 @@ fn random_line(dice: &mut Dice, step: usize) -> String {
 }
 
 #[test]
-fn whatever_happens_the_invariants_hold() {
+fn invariants_hold_under_random_commands() {
     for seed in 0..60 {
         let (mut dice, mut machine) = (Dice::new(seed), Machine::default());
         for step in 0..120 {
@@ -523,7 +523,7 @@ fn whatever_happens_the_invariants_hold() {
 }
 
 #[test]
-fn a_thousand_nodes_and_no_more() {
+fn a_cluster_is_limited_to_1000_nodes() {
     let mut machine = Machine::default();
     let register = |name: String| {
         Command::RegisterNode(RegisterNode {
@@ -540,7 +540,7 @@ fn a_thousand_nodes_and_no_more() {
 }
 
 #[test]
-fn many_hubs_and_many_replicas_come_and_go_without_an_attempt_for_each() {
+fn bulk_hub_and_replica_changes_do_not_restart_per_item() {
     let mut machine = Machine::default();
     machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
     machine.apply(Line::of("register a join=1").command());
@@ -551,7 +551,7 @@ fn many_hubs_and_many_replicas_come_and_go_without_an_attempt_for_each() {
     };
     let step = |number| Audited { by: "ann".to_owned(), command: Some(create(number, 1)), request: None };
     let (token, version) = (Bytes::from_static(b"p"), machine.see(charter).version);
-    // The machine gives up after a thousand.
+    // The test machine fails after 1,000 attempts.
     let plan = ApplyPlan { token, version, steps: (1..=1_000).map(step).collect(), request: None };
     assert_eq!(machine.apply(Command::ApplyPlan(plan)), Reply::Noted);
     machine.apply(create(0, 1_024));

@@ -1,4 +1,4 @@
-//! Dictionaries and queues: the words of their transcript, and a simulation of concurrent transactions.
+//! Dictionaries and queues: their transcript verbs, and a simulation of concurrent transactions.
 
 use engine::partition::collections::{
     ACTIVE_PROCESS, Item, ItemScan, Kind, Operation, Read, ReadResult, Selection, Transact, Verb, Version,

@@ -1,6 +1,4 @@
-//! What no transcript has words for: messages of a later version, and histories as large as they may be.
-//!
-//! Not here: all that transcripts can tell (`scenarios`).
+//! Cases that transcripts cannot express, such as messages of a later version and histories at the size limit.
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration, ScheduleTask};
 use engine::id::{InstanceId, PartitionId};
@@ -33,7 +31,7 @@ fn a_message_of_an_unknown_kind_behind_a_gap_acknowledges_nothing() {
     }
 }
 
-/// The bytes of the history of an instance that fails with an input of so many, and what a rewind is answered.
+/// Fails an instance with an input of this size. Returns its history size and the reply to a rewind.
 fn rewound(input_bytes: u64) -> (u64, Option<Reply>) {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", "1"));
@@ -63,7 +61,7 @@ fn a_history_is_rewound_up_to_its_limit_and_not_a_byte_beyond() {
     assert_eq!(rewound(fits + 1), (REWIND_BYTES_MAX + 1, Some(Reply::Refused(Refusal::HistoryTooLarge))));
 }
 
-/// Whether an activity is to run that is asked for beside a failure, after an input of so many bytes.
+/// Whether an activity that accompanies a failure is scheduled, given an input of this size.
 fn runs_beside_a_failure(input_bytes: u64) -> bool {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", "1"));
@@ -88,13 +86,13 @@ fn runs_beside_a_failure(input_bytes: u64) -> bool {
 }
 
 #[test]
-fn a_failure_goes_alone_where_the_history_is_too_long_to_see_what_was_done_before() {
+fn actions_sent_with_a_failure_are_dropped_if_the_history_is_too_long_to_check() {
     assert!(runs_beside_a_failure(REWIND_BYTES_MAX - 1_024));
     assert!(!runs_beside_a_failure(REWIND_BYTES_MAX));
 }
 
 #[test]
-fn a_page_of_instances_with_long_reasons_ends_early_and_the_next_goes_on() {
+fn a_page_of_instances_with_long_reasons_ends_early_and_can_be_continued() {
     let mut machine = Machine::led(Memory::Keeps);
     for id in ["a", "b", "c", "d", "e"] {
         machine.apply(start(id, "1"));
@@ -122,7 +120,7 @@ fn a_long_inbox_is_not_loaded_chunk_by_chunk() {
 }
 
 #[test]
-fn a_large_turn_is_not_begun_again_for_each_partition_of_its_children() {
+fn a_large_turn_does_not_restart_per_child_partition() {
     let mut machine = Machine::new(Memory::Keeps);
     let Command::RaiseEpoch(first) = raise_epoch() else { panic!("an epoch") };
     let id = InstanceId::parse("a").unwrap();
@@ -146,7 +144,7 @@ fn a_large_turn_is_not_begun_again_for_each_partition_of_its_children() {
     assert!(machine.apply(answer).1.len() > 1_500 && rounds < 20, "{rounds}");
 }
 
-/// A machine whose instance `a` was raised 26 events, each with a large value of its own.
+/// A machine whose instance `a` has received 26 events, each with a distinct large payload.
 fn with_large_values() -> Machine {
     let mut machine = Machine::led(Memory::Keeps);
     machine.apply(start("a", "1"));
@@ -161,7 +159,7 @@ fn with_large_values() -> Machine {
 }
 
 #[test]
-fn a_page_of_history_asks_for_its_large_values_at_once() {
+fn a_history_page_loads_its_large_payloads_at_once() {
     let (mut machine, id) = (with_large_values(), InstanceId::parse("a").unwrap());
     let due = turn(&mut machine, &id, 4 << 20);
     answer(&mut machine, &due, Vec::new());
@@ -171,7 +169,7 @@ fn a_page_of_history_asks_for_its_large_values_at_once() {
 }
 
 #[test]
-fn an_entry_that_lets_many_large_values_go_is_not_begun_again_for_each() {
+fn releasing_many_large_payloads_does_not_restart_the_entry_for_each() {
     let mut machine = with_large_values();
     let end = Command::Terminate(Terminate { instance: "a".into(), ..Default::default() });
     let follows = |effect| if let Effect::FollowUp(command) = effect { Some(*command) } else { None };
@@ -181,7 +179,7 @@ fn an_entry_that_lets_many_large_values_go_is_not_begun_again_for_each() {
 }
 
 #[test]
-fn a_page_of_new_children_is_not_begun_again_for_each() {
+fn a_page_of_new_children_does_not_restart_the_entry_for_each() {
     let child = |number| StartChild { instance: format!("c{number}"), ..Default::default() };
     let messages =
         (0..256).map(|number| Message { body: Some(MessageBody::StartChild(child(number))) }).collect();
@@ -221,7 +219,7 @@ fn a_page_for_instances_that_are_not_in_memory_takes_as_many_attempts_as_one_mes
 #[test]
 fn due_timers_load_their_instances_together_and_then_the_short_histories() {
     let mut machine = Machine::led(Memory::Forgets);
-    // Where there is a large text, the same entry looks for those that nobody names.
+    // If a large payload exists, the same entry also scans for unreferenced ones.
     machine.apply(store(b'p', 9, 0..9, 1_000));
     for number in 0..100 {
         let id = InstanceId::parse(&format!("t{number}")).unwrap();
@@ -238,7 +236,7 @@ fn due_timers_load_their_instances_together_and_then_the_short_histories() {
 }
 
 #[test]
-fn a_turn_after_a_past_that_is_read_apart_has_all_that_waits() {
+fn a_turn_with_a_streamed_history_includes_all_pending_events() {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", &"x".repeat(5 << 20)));
     let first = turn(&mut machine, &id, 4 << 20);
@@ -249,7 +247,7 @@ fn a_turn_after_a_past_that_is_read_apart_has_all_that_waits() {
 }
 
 #[test]
-fn an_instance_whose_children_would_be_too_much_for_one_entry_is_not_rewound() {
+fn a_rewind_is_refused_if_the_children_do_not_fit_one_entry() {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     let Command::StartOrchestration(mut begin) = start("a", "1") else { panic!("it is a start") };
     (begin.name, begin.version) = ("n".repeat(1_024), Some("v".repeat(1_024)));

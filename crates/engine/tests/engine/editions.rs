@@ -1,8 +1,8 @@
-//! What an edition has logged comes to the same rows for ever: replicas of two versions apply the same entries.
+//! An edition's entries must always produce the same rows, because replicas of two versions apply the same log.
 //!
-//! `../formats/editions/` has a record of each edition: the entries of all its transcripts, each with the digest of the
-//! rows after it. A record is never edited; `RECORD=1` writes that of this edition, if there is none. Not here: what
-//! an entry means (`scenarios`, `catalog`), and replies and effects, which replicas need not agree on.
+//! `../formats/editions/` has a record per edition: the entries of all its transcripts, each with the resulting row
+//! digest. Records are never edited; `RECORD=1` writes the current edition's if it is missing. Replies and effects are
+//! not compared, since replicas need not agree on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -18,12 +18,12 @@ use crate::formats::{apply_to, hex, unhex};
 use crate::script::Script;
 use crate::{catalog, scenarios};
 
-/// Those before it were development builds.
+/// Earlier editions were development builds.
 const RECORDED_SINCE: u32 = 3;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "records are files of the source tree")]
-fn entries_of_each_edition_come_to_the_rows_that_they_came_to_then() {
+fn entries_of_each_edition_produce_their_recorded_rows() {
     for edition in RECORDED_SINCE..=EDITION {
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/editions/{edition}.txt"));
@@ -128,7 +128,7 @@ fn replay(edition: u32, recorded: &str) {
     }
 }
 
-/// Applies an entry of this transcript. The digest is of all rows, also of the one that holds the machine's own.
+/// Applies an entry of this transcript. The digest covers all rows, including the meta row.
 fn digest_after(name: &str, store: &mut BTreeMap<Key, Bytes>, id: LogId, entry: &[u8]) -> String {
     if name.starts_with("catalog/") {
         let entry = engine::catalog::Entry::decode(entry).unwrap();

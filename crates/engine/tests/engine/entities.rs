@@ -1,6 +1,4 @@
-//! Entities at their bounds: what a transcript would be too long to tell.
-//!
-//! Not here: what entities do (`scenarios`).
+//! Entities at their limits, in cases too long for a transcript.
 
 use engine::event::*;
 use engine::id::{EntityId, Epoch, LeaseEpoch, Lineage};
@@ -45,7 +43,7 @@ impl Peer {
 }
 
 #[test]
-fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
+fn cancelled_lock_requests_are_skipped_a_page_at_a_time() {
     let mut peer = Peer { machine: Machine::led(Memory::Forgets), sent: 0 };
     let count = 2 * limits::CASCADE_ROWS_MAX + 5;
     peer.send((0..=count).map(|number| MessageBody::LockEntities(request(number))));
@@ -64,7 +62,7 @@ fn cancelled_lock_requests_are_passed_over_a_page_at_a_time() {
     };
     let rounds = peer.machine.rounds_of(&Command::ReceiveMessages(page));
     assert!(rounds < 20, "{rounds}");
-    // What comes with it passes over no more of them.
+    // Further messages in the same entry skip no more requests.
     let behind = (count + 1..count + 4).map(|number| MessageBody::LockEntities(request(number)));
     let mut effects = peer.send(std::iter::once(MessageBody::UnlockEntity(unlock)).chain(behind));
     let mut pages = 0;
@@ -105,8 +103,8 @@ fn many_locks_are_read_in_as_few_rounds_as_one() {
     }
 }
 
-/// What waits for an entity that got stuck with the first of so many calls of its lock's holder, after
-/// each entry. `then` arrives while that batch is out.
+/// The backlog after each entry, for an entity that gets stuck on the first of its lock holder's `calls`. `then`
+/// arrives while that batch is in flight.
 fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {
     let mut peer = Peer { machine: Machine::led(Memory::Forgets), sent: 0 };
     let id = EntityId::parse("@lock@1").unwrap();
@@ -144,7 +142,7 @@ fn the_calls_of_a_stuck_entitys_holder_fail_a_page_at_a_time() {
 }
 
 #[test]
-fn calls_of_a_stuck_entity_fail_also_where_their_author_has_given_the_lock_back() {
+fn calls_to_a_stuck_entity_fail_even_after_the_caller_unlocks_it() {
     let unlock = UnlockEntity { entity: "@lock@1".to_owned(), section: section(0) };
     assert_eq!(backlogs_when_stuck(2, Some(MessageBody::UnlockEntity(unlock))).last(), Some(&0));
 }
@@ -183,7 +181,7 @@ fn a_batch_is_bounded_by_operations_and_by_bytes() {
 }
 
 #[test]
-fn a_signal_costs_the_same_however_many_wait() {
+fn the_cost_of_a_signal_is_independent_of_the_backlog() {
     let mut machine = Machine::led(Memory::Keeps);
     let written = |machine: &mut Machine| {
         let (_, writes) = machine.apply(signal(100));

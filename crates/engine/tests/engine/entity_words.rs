@@ -1,6 +1,4 @@
-//! The transcripts' words for entities.
-//!
-//! Not here: what the words do (`script`).
+//! Parses and formats entity syntax in transcripts. `script` executes it.
 
 use engine::event::*;
 use engine::id::EntityId;
@@ -124,7 +122,7 @@ pub(crate) fn locked(lock: &LockedEntity) -> String {
     format!("{} locked by {}, waiting: {}\n", lock.entity, holder(&lock.holder.section), waiters)
 }
 
-/// An event of an entity's or of its callers.
+/// Formats an event of an entity or of its callers.
 pub(crate) fn event(id: i32, kind: &EventKind) -> String {
     match kind {
         EventKind::EntityOperationSignaled(e) => {

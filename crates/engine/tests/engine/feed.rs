@@ -1,8 +1,8 @@
-//! The words of the transcripts about a feed.
+//! Transcript verbs for the feed.
 //!
 //! `feed keep=4 for=a,b`, `told a upto=2 dead=3 delivered=1`, `resend a 3`, `tell-lease after=1 upto=2-
-//! events=released,acquired from=west to=east` (`-`: on its way, `!`: its site is gone); questions: `events`,
-//! `letters a`, `standing`.
+//! events=released,acquired from=west to=east` (`-`: moving, `!`: the owner site is down); queries: `events`, `letters
+//! a`, `standing`.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
-//! Stored bytes of format version 1: what was once written must be read for ever.
+//! Data stored in format version 1 must stay readable.
 //!
-//! Not here: what they mean. `../formats/v1/` holds an entry of each command and the rows of one
-//! history, in hexadecimal; the files are never edited, and `NEW=1` writes only what is missing.
+//! `../formats/v1/` holds an entry for each command and the rows of one history, in hexadecimal. The files are never
+//! edited, and `NEW=1` writes only missing ones.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -109,7 +109,7 @@ fn command_name(command: &Command) -> &'static str {
     }
 }
 
-/// Files are never edited: what a later change adds is in a file of its own.
+/// Files are never edited, so each later addition has its own.
 const ENTRIES: [&str; 12] = [
     "entries.txt",
     "entries-again.txt",
@@ -225,7 +225,7 @@ fn write_applied(
     }
 }
 
-/// Applies an entry of either machine to stored rows, and says which have changed.
+/// Applies an entry of either state machine to stored rows, and returns the changed ones.
 pub(crate) fn apply_to<T>(
     store: &mut BTreeMap<Key, Bytes>,
     try_apply: impl Fn(&mut WorkingSet) -> Result<T, Needs>,
@@ -317,7 +317,7 @@ fn a_purge_by_age_is_read_as_it_was_written() {
 fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     const SCHEDULE: u8 = 0x48;
     let mut machine = Machine::led(Memory::Forgets);
-    // Each at a time of its own, so that no field passes for another.
+    // Distinct times expose swapped fields.
     for (seconds, text) in [(1_001, "schedule a create"), (1_002, "trigger a"), (1_003, "pause a")] {
         machine.at = Timestamp::new(seconds, 0);
         machine.apply(crate::schedules::command(&Words::parse(text), None, Moment::default()));

@@ -1,6 +1,4 @@
 //! The engine's black-box tests: transcripts, random histories, stored formats.
-//!
-//! Not here: tests of one file's inside, which stand in that file.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by stopping")]
 

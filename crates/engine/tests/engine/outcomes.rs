@@ -1,6 +1,4 @@
-//! Outcomes of activities that share an entry: they count as if each had come alone.
-//!
-//! Not here: which of them share one, which is the leader's to say.
+//! Activity results that the leader batches into one entry must act as if each were applied alone.
 
 use engine::event::{Action, ActionKind, ScheduleTask};
 use engine::id::InstanceId;
@@ -41,13 +39,13 @@ fn replies(effects: Effects) -> Vec<Reply> {
 }
 
 #[test]
-fn outcomes_that_share_an_entry_count_as_if_each_had_come_alone() {
+fn batched_activity_results_act_as_if_applied_separately() {
     let (mut alone, mut outcomes) = waiting(Memory::Keeps);
     assert_eq!(outcomes.len(), 4);
     let mut foreign = outcomes[1].clone();
     foreign.epoch.lineage += 1;
     outcomes.extend([outcomes[0].clone(), foreign]);
-    // The second instance's come between those of the first.
+    // Interleave the results of the two instances.
     outcomes.swap(1, 2);
     let one_by_one: Vec<Reply> = outcomes
         .iter()

@@ -1,7 +1,7 @@
-//! Large texts in transcripts, in random histories, and what they cost.
+//! Large payloads in transcripts and random histories, and their cost.
 //!
-//! A text `big.a12` of a transcript is the one that parts `part a 12 …` have brought: 12 times the
-//! letter, named by a hash that is the letter 32 times. Not here: the transcripts.
+//! In a transcript, `big.a12` is the payload uploaded by `part a 12 …`: the letter 12 times, with a hash of the letter
+//! 32 times.
 
 use std::fmt::Write as _;
 
@@ -22,7 +22,7 @@ fn reference(letter: u8, bytes: u32) -> Reference {
     Reference { hash: PayloadHash([letter; 32]), bytes }
 }
 
-/// Puts a reference where a transcript says `big.`.
+/// Replaces a transcript's `big.` placeholder with a reference.
 pub(crate) fn name(text: &mut String) {
     let Some(spec) = text.strip_prefix("big.") else { return };
     let (letter, bytes) = spec.split_at(1);
@@ -39,7 +39,7 @@ pub(crate) fn store(letter: u8, bytes: u32, range: std::ops::Range<u32>, keep_ms
     })
 }
 
-/// `part a 12 0 5`: of a text of 12 letters, those from 0 to 5.
+/// `part a 12 0 5`: letters 0 to 5 of a 12-letter payload.
 pub(crate) fn part(words: &Words) -> Command {
     let number = |position| words.at(position).parse::<u32>().unwrap();
     store(words.at(1).as_bytes()[0], number(2), number(3)..number(4), words.number("keep", 1_000))
@@ -56,7 +56,7 @@ pub(crate) fn list(payloads: &[PayloadView]) -> String {
 }
 
 impl World {
-    /// Brings a large text, perhaps not wholly, and names it.
+    /// Uploads a large payload, possibly incompletely, and returns its reference.
     pub(crate) fn payload(&mut self) -> String {
         let letter = *self.dice.pick(b"pqrs");
         let bytes = 300;
@@ -104,7 +104,7 @@ pub(crate) fn answer(machine: &mut Machine, turn: &view::Turn, actions: Vec<Acti
     machine.apply(completion(machine, turn, actions)).1
 }
 
-/// What [`answer`] applies.
+/// The command that [`answer`] applies.
 pub(crate) fn completion(machine: &Machine, turn: &view::Turn, actions: Vec<Action>) -> Command {
     Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: turn.instance.as_str().to_owned(),
@@ -119,7 +119,7 @@ pub(crate) fn completion(machine: &Machine, turn: &view::Turn, actions: Vec<Acti
 }
 
 #[test]
-fn each_byte_of_a_large_text_is_written_once() {
+fn each_byte_of_a_large_payload_is_written_once() {
     let mut machine = Machine::led(Memory::Forgets);
     let whole = usize::try_from(BYTES).unwrap();
     let brought = bring(&mut machine);
@@ -133,14 +133,14 @@ fn each_byte_of_a_large_text_is_written_once() {
         assert!(first.bytes > whole, "the worker is given all of it");
         after += bytes_of(&answer(&mut machine, &first, Vec::new()));
     }
-    // Inputs, inboxes and histories of three instances name it; none holds it.
+    // The inputs, inboxes and histories of three instances reference it, but none contains it.
     assert!(after < 10_000, "{after} bytes for three instances");
     let again = bring(&mut machine);
     assert!(again < 1_000, "{again} bytes for what is here already");
     machine.check();
 }
 
-/// Rows and bytes written by each entry of an orchestration of one activity, all its texts small.
+/// Rows and bytes written by each entry of an orchestration with one activity and only small payloads.
 fn hello() -> Vec<(usize, usize)> {
     let mut machine = Machine::led(Memory::Forgets);
     let id = InstanceId::parse("hello").unwrap();
@@ -174,7 +174,7 @@ fn hello() -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn small_texts_cost_what_they_did_before_there_were_large_ones() {
+fn out_of_line_storage_adds_no_cost_to_small_payloads() {
     assert_eq!(
         hello(),
         [(5, 259), (5, 405), (4, 278), (6, 452), (4, 85), (4, 61)],
@@ -183,7 +183,7 @@ fn small_texts_cost_what_they_did_before_there_were_large_ones() {
 }
 
 #[test]
-fn a_long_past_is_measured_without_looking_its_large_texts_up() {
+fn a_long_history_is_measured_without_loading_its_large_payloads() {
     let mut machine = Machine::led(Memory::Forgets);
     bring(&mut machine);
     machine.apply(start("a", &reference(b'x', BYTES).to_text()));
@@ -202,7 +202,7 @@ fn a_long_past_is_measured_without_looking_its_large_texts_up() {
 }
 
 #[test]
-fn an_entry_that_names_what_is_not_here_changes_nothing() {
+fn an_entry_that_references_a_missing_payload_changes_nothing() {
     let mut machine = Machine::led(Memory::Forgets);
     let before = machine.store.len();
     let request = Some(RequestId { source: "gateway".to_owned(), counter: 1 });
@@ -225,7 +225,7 @@ fn an_entry_that_names_what_is_not_here_changes_nothing() {
 }
 
 #[test]
-fn the_large_texts_of_a_turn_are_loaded_together() {
+fn the_large_payloads_of_a_turn_are_loaded_together() {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", "1"));
     for letter in 1..=100 {

@@ -1,6 +1,4 @@
-//! The words of transcripts about where replicas should be.
-//!
-//! Not here: the nodes and placements that they are about, which are the catalog's (`catalog`).
+//! Transcript verbs for replica placement. They run on the machine in `catalog`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -37,7 +35,7 @@ fn list(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<String>>().join(",")
 }
 
-/// Nodes that are silent, and those of them that are replaced.
+/// The unresponsive nodes, and those among them that are being replaced.
 fn absent(words: &Line<'_>) -> Absent {
     let replaced = ids(&words.value("replaced"));
     let absence = |node: &NodeId| Absence {
@@ -52,7 +50,7 @@ fn absent(words: &Line<'_>) -> Absent {
     }
 }
 
-/// Who is replaced a minute after these have become silent, where that is the time to wait.
+/// The nodes replaced one minute after these become unresponsive, with a one-minute timeout.
 fn listen(nodes: &[NodeView], words: &Line<'_>) -> String {
     let silent = ids(&words.value("silent"));
     let heard = nodes.iter().map(|node| node.id).filter(|node| !silent.contains(node)).collect();
@@ -131,7 +129,7 @@ fn told(plan: &Plan) -> String {
     text
 }
 
-/// Makes all moves there are, one at a time.
+/// Applies moves one at a time until none remain.
 fn settle(machine: &mut Machine, absent: &Absent) -> String {
     let mut text = String::new();
     for _ in 0..100 {

@@ -1,7 +1,6 @@
-//! Random histories: whatever happens in whatever order, the same entries give the same state,
-//! nothing that is pending is forgotten, and nothing is left behind.
+//! Random histories: the same entries give the same state, no pending work is lost, and no rows leak.
 //!
-//! Not here: what a particular command does (`scenarios`). The seed names the run.
+//! The seed identifies the run.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +24,7 @@ fn feed(keep: u64) -> Command {
     Command::ConfigureFeed(ConfigureFeed { keep, subscriptions: vec!["mail".to_owned()] })
 }
 
-/// Two machines fed the same entries, one of which forgets everything after each.
+/// Two machines fed the same entries, one of which evicts all rows after each.
 pub(crate) struct World {
     pub(crate) kept: Machine,
     pub(crate) forgotten: Machine,
@@ -329,7 +328,7 @@ impl World {
         self.compare_and_take();
     }
 
-    /// `outstanding` gives what the views say is pending, no more and no less.
+    /// Checks that `outstanding` yields exactly the work that the views report as pending.
     fn compare_and_take(&mut self) -> Effects {
         let found = self.kept.outstanding();
         assert_eq!(found, self.forgotten.outstanding());
@@ -384,7 +383,7 @@ impl World {
         effects
     }
 
-    /// A list of some statuses shows what a list of everything shows of them.
+    /// Checks that listing by status agrees with filtering the full list.
     fn compare_lists(&mut self) {
         let statuses = [StatusName::Running, StatusName::Failed, StatusName::Suspended];
         let everything = self.listed(&[], 1_000);
@@ -406,7 +405,7 @@ impl World {
         }
     }
 
-    /// Ends and removes everything, and performs until nothing is outstanding.
+    /// Ends and removes everything, and executes effects until none are outstanding.
     fn wind_down(&mut self) {
         self.apply(feed(0));
         for round in 0..200 {
@@ -495,13 +494,13 @@ impl World {
     }
 }
 
-/// Rooms of instances, entities and what they have to do.
+/// Whether the table holds instances, entities or their pending work.
 fn is_of_the_living(tag: u8) -> bool {
     (0x02..=0x0b).contains(&tag) || tag >= 0x14
 }
 
 #[test]
-fn the_same_entries_give_the_same_state_with_and_without_memory() {
+fn the_same_entries_give_the_same_state_with_a_warm_or_cold_cache() {
     for seed in 0..60 {
         let mut world = World::new(seed);
         for step in 0..250 {

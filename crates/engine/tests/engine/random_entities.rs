@@ -1,6 +1,4 @@
-//! What random histories ask of entities.
-//!
-//! Not here: what must hold whatever they ask (`random`).
+//! Generates entity commands for the random histories in `random`.
 
 use engine::event::{
     EntityLockRequested, EntityMessage, EntityOperationCalled, EntityOperationSignaled, EntityUnlockSent,
@@ -132,7 +130,7 @@ impl World {
         }))
     }
 
-    /// Nothing that is stuck stays so, and nothing that has a state keeps it.
+    /// Resumes all stuck entities and deletes all entity state.
     pub(crate) fn resume_entities(&mut self) {
         for entity in ENTITIES {
             let entity = entity.to_owned();

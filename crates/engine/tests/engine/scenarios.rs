@@ -1,14 +1,14 @@
-//! Transcripts: `../scenarios/*.txt` hold commands, `----`, and all that happened.
+//! Transcript tests: `../scenarios/*.txt` hold commands, `----`, and the expected output.
 //!
-//! Not here: the commands' words (`script`). `UPDATE=1` rewrites the transcripts; the difference is
-//! what a reviewer reads. After every command all invariants are checked on every row.
+//! `script` defines the syntax. `UPDATE=1` rewrites the transcripts, whose diff can then be reviewed. After every
+//! command, all invariants are checked on every row.
 
 use std::path::{Path, PathBuf};
 
 use crate::script::Script;
 
 #[test]
-fn each_transcript_tells_what_happens() {
+fn each_transcript_matches_its_recorded_output() {
     for (file, text) in transcripts() {
         let found = tell(&text);
         if std::env::var_os("UPDATE").is_some() {
@@ -36,12 +36,12 @@ fn write(file: &Path, text: &str) {
     std::fs::write(file, text).unwrap();
 }
 
-/// Runs a transcript's commands and tells what happens.
+/// Runs a transcript's commands and returns the output.
 pub(crate) fn tell(text: &str) -> String {
     play(&mut Script::new(), text)
 }
 
-/// The same, with a script that is looked at afterwards.
+/// Like [`tell`], on a script that the caller can inspect afterwards.
 pub(crate) fn play(script: &mut Script, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {

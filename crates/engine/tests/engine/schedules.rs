@@ -1,8 +1,8 @@
-//! The words of the transcripts about schedules.
+//! Transcript verbs for schedules.
 //!
-//! `schedule a every=60 next=1060 create`, `tick a 1060 run=1060 next=1120 skipped=2`, `pause a`,
-//! `unpause a next=1200`, `trigger a`, `unschedule a`; questions: `schedules`, `due`. A `tick` is meant
-//! for the schedule as it stands, unless `generation` says otherwise.
+//! `schedule a every=60 next=1060 create`, `tick a 1060 run=1060 next=1120 skipped=2`, `pause a`, `unpause a
+//! next=1200`, `trigger a`, `unschedule a`; queries: `schedules`, `due`. A `tick` targets the current generation unless
+//! `generation` is given.
 
 use engine::limits::SCHEDULES_MAX;
 use engine::partition::command::{Command, Moment};
@@ -85,7 +85,7 @@ fn reply(effects: &Effects) -> Option<&Reply> {
 }
 
 #[test]
-fn a_partition_keeps_so_many_schedules_and_no_more() {
+fn a_partition_refuses_schedules_beyond_its_limit() {
     let mut machine = Machine::led(Memory::Keeps);
     let mut ask = |text: String| {
         let words = Words::parse(&text);
@@ -104,7 +104,7 @@ fn a_partition_keeps_so_many_schedules_and_no_more() {
 }
 
 #[test]
-fn a_schedule_knows_when_it_was_triggered() {
+fn a_schedule_records_when_it_was_triggered() {
     let mut machine = Machine::led(Memory::Keeps);
     for text in ["schedule a create", "trigger a"] {
         machine.apply(command(&Words::parse(text), None, Moment::default()));

@@ -1,7 +1,7 @@
-//! The words of the transcripts: each line is a command or a question, and gives text.
+//! The transcript interpreter. Each line is a command or a query, and produces text.
 //!
-//! Not here: the files. Tokens of turns and activities are remembered when they are handed out, as
-//! workers do, so a transcript can answer late, twice or under a former leader.
+//! Like a worker, it keeps the tokens of dispatched turns and activities, so a transcript can submit results late,
+//! twice or under a former leader.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -57,7 +57,7 @@ impl Script {
         self.machine.log
     }
 
-    /// Runs one line and tells what happened.
+    /// Runs one line and returns its output.
     pub(crate) fn run(&mut self, line: &str) -> String {
         let words = Words::parse(line);
         let told = match words.verb() {
@@ -127,7 +127,7 @@ impl Script {
         self.tell(&effects)
     }
 
-    /// Completes every activity that was handed out, in one entry.
+    /// Completes every dispatched activity in one entry.
     fn complete_all(&mut self) -> String {
         let outcomes = self.activities.iter().cloned().map(|(activity, task, execution, epoch)| {
             CompleteActivity { activity, epoch, execution, task, ..CompleteActivity::default() }
@@ -440,7 +440,7 @@ impl Script {
         self.apply(Command::ReceiveMessages(command))
     }
 
-    /// Delivers and acknowledges until there is nothing more to say.
+    /// Delivers and acknowledges messages until none remain.
     fn messages(&mut self) -> String {
         let mut told = String::new();
         loop {
@@ -543,7 +543,7 @@ impl Script {
     }
 }
 
-/// Its gateway's number (0: a caller's key), or what a start that is sent again says.
+/// The gateway's request number (0 for an idempotency key), or the id of a retried start.
 fn request(words: &Words) -> Option<RequestId> {
     if words.has("again") {
         return words.get("execution").map(|execution| RequestId::of_start(&execution));
@@ -552,7 +552,7 @@ fn request(words: &Words) -> Option<RequestId> {
     Some(RequestId { source: "gateway".to_owned(), counter })
 }
 
-/// `hold cron by=a for=10`; for no time: let go.
+/// `hold cron by=a for=10`. A duration of 0 releases the singleton.
 fn hold(words: &Words) -> Command {
     Command::HoldSingleton(HoldSingleton {
         name: words.id().to_owned(),

@@ -1,7 +1,7 @@
-//! Each seeded bug is seen: with it, some transcript tells another story, some check stops, a lease has
-//! two owners or a history that is over goes on, in some order of things.
+//! Each seeded bug must be detected: a transcript differs, a check fails, or some interleaving gives a lease two owners
+//! or serves an ended lineage.
 //!
-//! Not here: the bugs (`engine::mutants`), and finding them under faults, which is the simulation's.
+//! `engine::mutants` defines the bugs. The simulator detects them under faults.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -25,7 +25,7 @@ fn is_seen() -> bool {
 }
 
 #[test]
-fn every_seeded_bug_is_seen_by_a_transcript() {
+fn every_seeded_bug_is_detected() {
     mutants::activate(None).unwrap();
     assert!(!is_seen(), "without a bug every transcript tells its own story");
     for name in mutants::ALL {
@@ -36,6 +36,6 @@ fn every_seeded_bug_is_seen_by_a_transcript() {
 }
 
 #[test]
-fn a_seeded_bug_is_known_by_its_name_only() {
+fn an_unknown_seeded_bug_name_is_rejected() {
     assert!(mutants::activate(Some("no-such-bug")).is_err());
 }

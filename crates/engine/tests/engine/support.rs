@@ -1,7 +1,6 @@
-//! A partition over a store in memory, and a world around it that performs effects.
+//! A partition over an in-memory store, and a harness that executes its effects.
 //!
-//! Not here: what is tested. The machine loads exactly what `needs` asks for, so a row that is
-//! touched without being asked for is found.
+//! The machine loads only what `needs` requests, which exposes any access to an unrequested row.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +27,9 @@ pub(crate) struct Machine {
     pub(crate) memory: Memory,
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
-    /// What its entries say that all nodes know.
+    /// The cluster version stamped on its entries.
     pub(crate) edition: u32,
-    /// What this one has applied.
+    /// The applied entries.
     pub(crate) log: Vec<(LogId, Entry)>,
 }
 
@@ -79,7 +78,7 @@ impl Machine {
         }
     }
 
-    /// Asks until nothing is missing.
+    /// Retries a query, loading rows, until none are missing.
     pub(crate) fn ask<T>(&mut self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         for _ in 0..10_000 {
             match question(&self.rows) {
@@ -90,7 +89,7 @@ impl Machine {
         panic!("needs without end");
     }
 
-    /// How often a question is asked where nothing is in memory: each time it begins again.
+    /// How many attempts a query needs with a cold cache.
     pub(crate) fn rounds<T>(&self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> usize {
         let count = std::cell::Cell::new(0);
         self.clone().ask(|rows| {
@@ -100,7 +99,7 @@ impl Machine {
         count.get()
     }
 
-    /// The same of a command.
+    /// Like [`Self::rounds`], for a command.
     pub(crate) fn rounds_of(&self, command: &Command) -> usize {
         self.rounds(|rows| {
             let needs = partition::needs(command, self.at, rows);
@@ -148,7 +147,7 @@ impl Machine {
         (effects, writes)
     }
 
-    /// The partition as a restarted replica would load it, wholly.
+    /// All rows of the partition, as a restarted replica would load them.
     pub(crate) fn whole(&self) -> WorkingSet {
         let mut rows = WorkingSet::new();
         for (key, value) in &self.store {

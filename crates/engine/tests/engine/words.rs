@@ -1,6 +1,4 @@
-//! Words to values and values to words, for the transcripts.
-//!
-//! Not here: what the words do (`script`).
+//! Parses and formats the values in transcripts. `script` executes the commands.
 
 use std::fmt::Write as _;
 

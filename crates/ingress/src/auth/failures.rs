@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use server::auth::unauthenticated::network;
 
-/// What the first "no" takes; each further one twice as long.
+/// Delay of the first failure. It doubles with each further one.
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(2);
 /// An address's failure count resets after this long without a failure.
 const FORGOTTEN: Duration = Duration::from_secs(60);
-/// Addresses that are remembered.
+/// Maximum number of tracked addresses.
 const ADDRESSES_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +29,7 @@ struct Failed {
 pub struct Failures(Mutex<BTreeMap<IpAddr, Failed>>);
 
 impl Failures {
-    /// One more, at the monotonic clock's `now`; how long to wait before it is answered.
+    /// Records a failure at monotonic time `now`, and returns how long to delay the response.
     pub fn note(&self, address: IpAddr, now: Duration) -> Duration {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let address = network(address);
@@ -56,7 +56,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn each_failure_of_an_address_takes_longer_until_it_is_forgotten() {
+    fn delay_grows_with_each_failure_until_the_count_expires() {
         let (failures, one, two) = (Failures::default(), [10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let waits: Vec<u128> = (0..9).map(|_| failures.note(one, SECOND).as_millis()).collect();
         assert_eq!(waits, [20, 40, 80, 160, 320, 640, 1_280, 2_000, 2_000]);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_one_network_count_together_and_only_so_many_are_remembered() {
+    fn addresses_are_grouped_by_network_and_tracking_is_bounded() {
         let failures = Failures::default();
         let of = |host: u128| IpAddr::from(std::net::Ipv6Addr::from_bits(0x2001_0db8_u128 << 96 | host));
         failures.note(of(1), SECOND);

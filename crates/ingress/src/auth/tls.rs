@@ -21,10 +21,10 @@ use server::peers::identity::validity::end_of;
 use server::peers::net::Wall;
 use tokio::sync::watch;
 
-/// A longer file is none of these.
+/// Maximum size of a certificate or key file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What is spoken inside.
+/// The application protocol on top of TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/2.
@@ -45,18 +45,18 @@ struct Texts {
 struct Offered {
     grpc: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
-    /// When the first of the chain ends, since 1970.
+    /// Expiry of the leaf certificate, since the Unix epoch.
     ends: Option<Duration>,
     trust: Trust,
 }
 
-/// What tells clients' certificates that count from others, where any do.
+/// Verifies client certificates; `None` if none are accepted.
 pub(super) type Trust = Option<Arc<dyn ClientCertVerifier>>;
 
 struct Now {
-    /// What was tried last, good or not.
+    /// The contents at the last load attempt, valid or not.
     tried: Texts,
-    /// How often in a row the files could not be read.
+    /// Consecutive failures to read the files.
     unread: u32,
     offered: Offered,
 }
@@ -93,14 +93,14 @@ impl Certificates {
         })
     }
 
-    /// Looks whether the files have changed; connections from now on see what is in them.
+    /// Reloads the files if they have changed. New connections use the new contents.
     pub fn reload(&self) {
         let read = read(&self.files, &*self.disk);
         let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         now.unread = if read.is_ok() { 0 } else { now.unread.saturating_add(1) };
         let texts = match read {
             Ok(texts) => texts,
-            // The first time, a file may be being replaced.
+            // The first failure may only mean that a file is being replaced.
             Err(why) if now.unread == 2 => return not_reloaded(&why),
             Err(_) => return,
         };
@@ -118,7 +118,7 @@ impl Certificates {
         now.tried = texts;
     }
 
-    /// When the certificate ends that is shown now, since 1970.
+    /// Expiry of the current certificate, since the Unix epoch.
     pub fn ends(&self) -> Option<Duration> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).offered.ends
     }
@@ -128,7 +128,7 @@ impl Certificates {
         self.trust.subscribe()
     }
 
-    /// What a connection is offered.
+    /// The TLS configuration for a new connection.
     pub(crate) fn offered(&self, protocol: Protocol) -> Arc<ServerConfig> {
         let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(match protocol {
@@ -188,7 +188,7 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
             for root in certificates("tls.client_ca", authority)? {
                 roots.add(root).map_err(|error| format!("tls.client_ca: {error}"))?;
             }
-            // Who shows none may have a token.
+            // A client without a certificate may have a token.
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                 .allow_unauthenticated()
                 .build()
@@ -206,7 +206,7 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
     let mut config = builder
         .with_single_cert(chain, key)
         .map_err(|error| format!("tls.certificate and tls.key: {error}"))?;
-    // A resumed connection would not show its certificate again.
+    // A client that resumes a session would not present its certificate again.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     let speaking = |alpn: &[u8]| {

@@ -28,9 +28,8 @@ use crate::auth::ClientConnection;
 use crate::request_id;
 use crate::unread::Unread;
 
-/// Bytes in an idempotency key.
 const KEY_BYTES_MAX: usize = 256;
-/// Stands for metadata that is not ASCII.
+/// Placeholder for metadata that is not ASCII.
 const UNREADABLE: &str = "\u{fffd}";
 
 /// The first value of a lower-case key. A call has so few entries that comparing them costs less than
@@ -40,12 +39,12 @@ pub(super) fn metadata_value<'a>(metadata: &'a MetadataMap, key: &str) -> Option
     headers.iter().find(|(name, _)| name.as_str() == key).map(|(_, value)| value)
 }
 
-/// Who asks for what, before it is known who that is.
+/// A call before authentication.
 #[derive(Debug, Clone)]
 pub(super) struct Asker {
     pub(super) shared: Arc<Shared>,
     pub(super) rpc: Rpc,
-    /// `None`: nothing need be proved.
+    /// `None` on an open listener.
     pub(super) visitor: Option<Arc<ClientConnection>>,
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
@@ -58,11 +57,11 @@ pub(super) struct Call {
     pub(super) rpc: Rpc,
     pub(super) metadata: MetadataMap,
     pub(super) principal: Principal,
-    /// Of its connection.
+    /// Shared by the calls of one connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
     visitor: Option<Arc<ClientConnection>>,
-    /// The `taskhub` entry, spelt as the catalog has it.
+    /// The `taskhub` entry, in the catalog's spelling.
     hub_name: Option<Box<str>>,
 }
 
@@ -72,7 +71,7 @@ pub(super) fn is_rust_sdk(metadata: &MetadataMap) -> bool {
 }
 
 impl Call {
-    /// A call whose caller is known and may make it. Nothing of its message has been read.
+    /// Authenticates and authorizes a call before its message is read.
     pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {
         let Asker { shared, rpc, visitor, latest, unread } = asker;
         let principal = match &visitor {
@@ -104,7 +103,7 @@ impl Call {
         self.is_still_known().map(|()| message)
     }
 
-    /// Whether the proof that the call began with lets its caller in even now.
+    /// Checks that the call's credential is still valid.
     pub(super) fn is_still_known(&self) -> Result<(), Status> {
         let Some(visitor) = &self.visitor else { return Ok(()) };
         visitor.look(self.metadata.as_ref()).map(drop).map_err(status::unproved)
@@ -123,12 +122,12 @@ impl Call {
         }
     }
 
-    /// What cannot be read is not absent, which would mean a default: it is a text that nothing accepts.
+    /// An unreadable value becomes an invalid placeholder, because `None` would select a default.
     fn text(&self, key: &str) -> Option<&str> {
         Some(metadata_value(&self.metadata, key)?.to_str().unwrap_or(UNREADABLE))
     }
 
-    /// What the caller's gRPC library calls itself.
+    /// The caller's user agent.
     pub(super) fn agent(&self) -> Option<&str> {
         self.text("user-agent")
     }
@@ -149,51 +148,50 @@ impl Call {
         ["grpc-dotnet/", "grpc-csharp/"].iter().any(|library| agent.starts_with(library))
     }
 
-    /// The name of the hub that is meant.
+    /// The name of the call's hub.
     pub(super) fn hub_name(&self) -> &str {
         self.hub_name.as_deref().filter(|name| !name.is_empty()).unwrap_or(HUB_DEFAULT)
     }
 
-    /// Whether the caller may do what this call does on `resource`.
+    /// Authorizes this method's action on `resource`.
     pub(super) fn authorize(&self, resource: Resource<'_>) -> Result<(), Status> {
         self.may(self.rpc.action(), resource)
     }
 
-    /// Whether the caller may do something that only some of these calls do.
+    /// Authorizes an action that only some calls of this method need.
     pub(super) fn may(&self, action: Action, resource: Resource<'_>) -> Result<(), Status> {
         authorize(&self.principal, action, resource)
             .map_err(|denied| status::coded(&codes::DENIED, Code::PermissionDenied, denied.to_string()))
     }
 
-    /// The hub that is meant.
+    /// The call's hub.
     pub(super) async fn hub(&self) -> Result<Arc<Hub>, Status> {
         let name = self.hub_name();
         self.authorize(Resource::Hub(name))?;
         self.shared.node.hub(name).await.map_err(|error| status::hub(&error))
     }
 
-    /// An instance id from the wire that the caller may touch.
+    /// Parses an instance id and authorizes access to it.
     pub(super) fn instance(&self, id: &str) -> Result<InstanceId, Status> {
         let id = check::instance_id(self.shared.node.gateway().agreed().edition(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), &id))?;
         Ok(id)
     }
 
-    /// An entity's id from the wire that the caller may touch.
+    /// Parses an entity id and authorizes access to it.
     pub(super) fn entity(&self, id: &str) -> Result<EntityId, Status> {
         let id = check::entity_id(self.shared.node.gateway().agreed().edition(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), id.as_instance()))?;
         Ok(id)
     }
 
-    /// The site of a worker: that of this node. Where nothing need be proved it may say another.
+    /// The worker's site: this node's, unless the worker declares another on an open listener.
     pub(super) fn site(&self) -> Result<&str, Status> {
         let label = if self.is_known() { None } else { self.label("outlast-site")? };
         Ok(label.unwrap_or_else(|| self.shared.node.gateway().site()))
     }
 
-    /// The app of a worker, as its credential says. Where nothing need be proved it says so itself, or names
-    /// none.
+    /// The worker's app, from its credential. On an open listener, the worker may declare one.
     pub(super) fn app(&self) -> Result<&str, Status> {
         match &self.principal {
             Principal::Known(credential) => Ok(&credential.app),
@@ -212,7 +210,7 @@ impl Call {
         name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, told()))
     }
 
-    /// Set where the caller wants a repeat of this call not to be a second one.
+    /// The id that deduplicates retries, if the caller sent an idempotency key.
     pub(super) fn request_id(&self, instance: &InstanceId) -> Result<Option<RequestId>, Status> {
         let key = self.idempotency_key()?;
         Ok(key.map(|key| request_id(&format!("{} {instance}", self.rpc.name()), key)))
@@ -229,21 +227,21 @@ impl Call {
         }
     }
 
-    /// Carries a command out on the hub that is meant.
+    /// Executes a command on the call's hub.
     pub(super) async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Status> {
         let hub = self.hub().await?;
         hub.ask(instance, command).await.map_err(|error| status::unavailable(&error))
     }
 
-    /// The id of an instance whose caller named none: with an idempotency key always the same, so
-    /// that a repeat finds the partition that has seen the key.
+    /// Generates an instance id. An idempotency key always gives the same id, so that a retry reaches the partition
+    /// that has seen the key.
     pub(super) fn new_instance_id(&self) -> Result<String, Status> {
         let key = self.idempotency_key()?;
         let fresh = || hex::time_ordered(self.fresh_id(), self.shared.node.platform().clock.wall());
         Ok(key.map_or_else(fresh, |key| hex::id_of(key.as_bytes())))
     }
 
-    /// 32 hex digits that nobody else has.
+    /// A unique id of 32 hex digits.
     pub(super) fn fresh_id(&self) -> String {
         let mut bytes = [0; 16];
         self.shared.node.platform().entropy.fill(&mut bytes);

@@ -42,7 +42,7 @@ fn shown(text: &str) -> String {
     if count <= limits::INSTANCE_ID_CHARS_MAX { format!("{text:?}") } else { format!("{count} characters") }
 }
 
-/// A name that must be there.
+/// A required name.
 pub(super) fn name(what: &str, text: String) -> Result<String, Status> {
     if text.is_empty() || text.len() > limits::NAME_BYTES_MAX {
         let told = format!("{what} must have 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
@@ -65,7 +65,7 @@ pub(super) fn version(text: Option<String>) -> Result<Option<String>, Status> {
     }
 }
 
-/// An input, an output, what an event carries.
+/// An input, output or event payload.
 pub(super) fn value(what: &str, text: Option<String>) -> Result<Option<String>, Status> {
     bounded(what, text, limits::VALUE_BYTES_MAX)
 }
@@ -90,7 +90,7 @@ fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String
     }
 }
 
-/// An instance's labels, in order.
+/// An instance's tags, sorted.
 pub(super) fn tags(tags: HashMap<String, String>) -> Result<BTreeMap<String, String>, Status> {
     if tags.len() > limits::TAGS_MAX {
         let told = format!("{} tags exceed the limit of {}", tags.len(), limits::TAGS_MAX);
@@ -126,21 +126,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_that_is_too_long_is_refused_by_its_length() {
+    fn overlong_id_is_rejected_with_its_length() {
         let status = root_id(&"x".repeat(101)).expect_err("too long");
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         assert!(status.message().contains("length"), "{}", status.message());
     }
 
     #[test]
-    fn an_entitys_id_is_no_orchestrations() {
+    fn entity_id_is_not_a_valid_orchestration_id() {
         assert!(instance_id(engine::catalog::EDITION, "@counter@a").is_err());
         assert!(instance_id(engine::catalog::EDITION, "@counter").is_ok());
         assert!(instance_id(engine::catalog::EDITION, "a@b@c").is_ok());
     }
 
     #[test]
-    fn a_start_at_the_epoch_is_no_start_in_the_future() {
+    fn start_at_the_unix_epoch_is_not_scheduled() {
         let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
         assert_eq!(scheduled_start(at(0)), None);
         assert_eq!(scheduled_start(at(9)).map(|moment| moment.seconds), Some(9));

@@ -8,7 +8,7 @@ use tonic::codec::{BufferSettings, EncodeBuf, Encoder};
 
 /// Most messages are shorter than this; tonic's own default of 8 KiB is allocated for each call.
 const BUFFER_BYTES: usize = 512;
-/// Bytes that are gathered before they are written, if more are ready.
+/// Bytes to buffer before a write, while more messages are ready.
 const YIELD_BYTES: usize = 32 << 10;
 
 /// Copies an encoded message.

@@ -25,21 +25,20 @@ use super::serve::{Options, Phase};
 use super::service::TaskHubService;
 use crate::auth::ListenerAuth;
 
-/// Connections at once; more wait in the system's queue.
+/// Concurrent connections. Further ones wait in the accept queue.
 const CONNECTIONS_MAX: usize = 8_192;
-/// How long a connection may be without any call: each takes the place of another. Clients open a new one then.
+/// How long a connection may occupy a slot without making any call. Clients then reconnect.
 const FIRST_CALL_WAIT: Duration = Duration::from_secs(60);
-/// Bytes of all headers of a call: ids and tokens travel in messages.
+/// Total header size of a call. Ids and tokens are sent in messages.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// Calls on one connection at once: mostly waits, which cost little.
+/// Concurrent calls per connection. Most are waits, which are cheap.
 const STREAMS_MAX: u32 = 16_384;
-/// Calls that a client may give up before we have looked at them. The JavaScript SDK walks away
-/// from its waits; hyper's own default of 20 takes that for an attack.
+/// Streams that a client may reset before they are accepted. The JavaScript SDK abandons its waits, which hyper's
+/// default of 20 treats as an attack.
 const RESETS_PENDING_MAX: usize = 4_096;
-/// How long a connection may leave a keepalive unanswered, or as long as between two where that is
-/// shorter.
+/// Keepalive timeout, unless the keepalive interval is shorter.
 const KEEPALIVE_TIMEOUT_MAX: Duration = Duration::from_secs(20);
-/// Flow control: one whole large message of each call, a few on each connection.
+/// Flow control windows fit one large message per call, and a few per connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
@@ -84,7 +83,7 @@ async fn admit(
     }
 }
 
-/// The calls that have begun since they were last taken.
+/// New calls that the connection's task has not picked up yet.
 #[derive(Clone, Default)]
 struct Begun(Arc<Mutex<Vec<Call>>>);
 
@@ -92,8 +91,8 @@ type Call = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
     fn execute(&self, call: F) {
-        // A call is polled only when it was woken; a budget shared by all of a connection's would make
-        // the later ones wait for nothing.
+        // A call is polled only when woken. Sharing tokio's cooperative budget across a connection would needlessly
+        // delay the later calls.
         let call = Box::pin(tokio::task::unconstrained(call));
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
     }
@@ -114,18 +113,18 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let builder = builder(begun.clone(), &shared.options);
     let stream = Corked::new(stream);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
-    // Dropped with the connection: nobody is left to hear of what they would answer.
+    // Dropped with the connection, since their responses could not be delivered.
     let mut calls = FuturesUnordered::new();
     let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
     let rounds = outlast_proto::in_rounds(|context| {
-        // Partitions hear together what all of these calls have to say.
+        // Send the requests of all these calls to the partitions in one batch.
         let mut gathering = if has_peers { BatchGuard::begin().hands_off() } else { BatchGuard::begin() };
         if !stopping && stop.as_mut().poll(context).is_ready() {
             stopping = true;
             connection.as_mut().graceful_shutdown();
         }
         loop {
-            // An error is the caller's: it went away or did not speak HTTP/2.
+            // An error means that the client disconnected or did not use HTTP/2.
             if connection.as_mut().poll(context).is_ready() {
                 return Poll::Ready(());
             }
@@ -159,7 +158,7 @@ fn builder(begun: Begun, options: &Options) -> http2::Builder<Begun> {
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        // gRPC knows no date, and it would differ from one answer to the next.
+        // gRPC needs no `Date` header, and it would vary between responses.
         .auto_date_header(false);
     builder
 }

@@ -9,7 +9,7 @@ use engine::time::Timestamp;
 use outlast_proto::durable_task as proto;
 use prost::Message;
 
-/// A trace context as it came, if it may be kept.
+/// Converts a received trace context, if it can be stored.
 #[expect(deprecated, reason = "the old form of the span's id is passed through too")]
 pub(super) fn trace(trace: proto::TraceContext) -> Option<TraceContext> {
     let trace = TraceContext {
@@ -32,14 +32,14 @@ pub(super) fn time(time: Timestamp) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds: time.seconds(), nanos: time.nanos() }
 }
 
-/// The statuses of a filter; `None`: numbers were given, and no instance can have any of them.
+/// Parses a status filter. `None` if it lists only statuses that no instance can have.
 pub(super) fn statuses(numbers: &[i32]) -> Option<Vec<StatusName>> {
     let statuses: Vec<StatusName> =
         numbers.iter().filter_map(|number| StatusName::from_wire(*number)).collect();
     (numbers.is_empty() || !statuses.is_empty()).then_some(statuses)
 }
 
-/// What a client is told about an instance. Values that were not asked for are not there.
+/// An instance's state for a client. Values are included only if they were requested.
 pub(super) fn state(view: InstanceView) -> proto::OrchestrationState {
     let failure_details = view.failure.map(|failure| {
         let bytes = failure.encode_to_vec();

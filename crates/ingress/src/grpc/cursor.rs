@@ -29,21 +29,21 @@ struct Stored {
     nanos: i32,
 }
 
-/// In a listing by time of completion, then id.
+/// A position in a list sorted by completion time, then id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ByCompletion {
     pub(super) completed: Timestamp,
     pub(super) instance: InstanceId,
 }
 
-/// Of a listing by partition and id.
+/// Encodes a position in a list sorted by partition and id.
 pub(super) fn write(Place { partition, after }: Place<impl ToString>) -> String {
     let instance = after.map(|id| id.to_string()).unwrap_or_default();
     let stored = Stored { version: VERSION, instance, partition: Some(partition.0), ..Stored::default() };
     BASE64_URL_SAFE_NO_PAD.encode(stored.encode_to_vec())
 }
 
-/// What [`write`] was given. For the beginning the SDKs send an absent, an empty or a "0" token.
+/// The inverse of [`write`]. For the first page, SDKs send an absent, empty or "0" token.
 pub(super) fn read<Id, E>(text: Option<&str>, id: fn(&str) -> Result<Id, E>) -> Result<Place<Id>, Status> {
     let Some(text) = text.filter(|text| !text.is_empty() && *text != "0") else {
         return Ok(Place::default());
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_survive_the_way_to_the_caller_and_back() {
+    fn cursors_round_trip() {
         let instance = InstanceId::parse("注文-1").expect("an id");
         for after in [None, Some(instance.clone())] {
             let place = Place { partition: PartitionId(7), after };
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn no_token_an_empty_one_and_a_zero_begin_at_the_beginning() {
+    fn absent_empty_and_zero_tokens_select_the_first_page() {
         for text in [None, Some(""), Some("0")] {
             assert_eq!(read(text, InstanceId::parse).expect("the beginning"), Place::default());
         }

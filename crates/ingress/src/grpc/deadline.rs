@@ -18,12 +18,12 @@ use tonic::{Code, Status};
 use super::call::metadata_value;
 use super::{history, status};
 
-/// How much earlier than the transport we answer, if the deadline is not very short.
+/// Margin before the transport's deadline, unless the deadline is very short.
 const EARLIER: Duration = Duration::from_millis(50);
-/// The digits that the header may have.
+/// Maximum digits in the timeout header.
 const DIGITS_MAX: usize = 8;
 
-/// When to answer a call with these headers at the latest.
+/// The time within which a call with these headers must be answered.
 pub(super) fn of(metadata: &MetadataMap) -> Option<Duration> {
     let asked = parse(metadata_value(metadata, "grpc-timeout")?.to_str().ok()?)?;
     Some(asked.saturating_sub(EARLIER).max(asked / 2))
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_is_kept_a_little_early() {
+    fn deadline_is_enforced_slightly_early() {
         assert_eq!(deadline("10S"), Some(Duration::from_millis(9_950)));
         assert_eq!(deadline("200m"), Some(Duration::from_millis(150)));
         assert_eq!(deadline("20m"), Some(Duration::from_millis(10)));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_deadline_is_none() {
+    fn invalid_timeout_gives_no_deadline() {
         for header in ["", "S", "10", "123456789S", "-1S", "1x", "1 S", "+1S"] {
             assert_eq!(deadline(header), None, "{header:?}");
         }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_over_its_deadline_is_told_so() {
+    async fn overdue_call_returns_deadline_exceeded() {
         let never = std::future::pending::<Result<(), Status>>();
         let told = keep(Some(Duration::from_millis(1)), never).await.expect_err("never answered");
         assert_eq!(told.code(), Code::DeadlineExceeded);

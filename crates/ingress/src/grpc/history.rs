@@ -25,16 +25,16 @@ use super::call::Call;
 use super::workers::dotnet;
 use super::{status, unary};
 
-/// Events that a partition is asked for at once; it may be some round trips away.
+/// Events per read from a partition, which may take several round trips.
 const PAGE_EVENTS_MAX: usize = 2_048;
 /// Events in one chunk.
 const CHUNK_EVENTS_MAX: usize = 100;
-/// Bytes of a chunk after which another one is begun.
+/// A new chunk starts after this many bytes.
 const CHUNK_BYTES: usize = 256 << 10;
 /// `HistoryChunk.events`.
 const EVENTS: u32 = 1;
 
-/// Opens the stream; an unknown instance is told before it begins.
+/// Opens the stream. An unknown instance fails before streaming starts.
 pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequest) -> Result<Body, Status> {
     let instance = call.instance(&request.instance_id)?;
     let reader = Reader {
@@ -50,11 +50,11 @@ pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequ
         let (frame, next) = reader.frame(next?).await;
         Some((frame, (reader, next)))
     });
-    // Not through `tonic`, which would copy the pages out of their room.
+    // Bypasses `tonic`, which would copy the pages out of the response budget.
     Ok(Body::new(StreamBody::new(iter([Ok(Frame::data(first))]).chain(rest))))
 }
 
-/// Where the next page begins; `None`: there is none.
+/// Start of the next page; `None` after the last.
 #[derive(Debug, Clone, Copy)]
 struct Next(Option<u64>);
 
@@ -63,13 +63,13 @@ struct Reader {
     call: Call,
     hub: Arc<Hub>,
     instance: InstanceId,
-    /// The execution that is meant; `None`: the present one.
+    /// The execution to read; `None` for the current one.
     execution: Option<String>,
     for_worker: bool,
 }
 
 impl Reader {
-    /// The frame that follows a page, and where to go on after it; `None`: it was the last.
+    /// Returns the next frame and the position after it, which is `None` after the trailers.
     async fn frame(&self, next: Next) -> (Result<Frame<Bytes>, Status>, Option<Next>) {
         let Next(Some(after)) = next else { return (trailers(&Status::ok("")), None) };
         match self.page(after).await {
@@ -78,7 +78,7 @@ impl Reader {
         }
     }
 
-    /// A page's chunks as they are sent, once there is room for them; and of which execution they are.
+    /// Waits for response budget, then returns a page's framed chunks and their execution id.
     async fn page(&self, after: u64) -> Result<(Bytes, String, Next), Status> {
         let read = || async {
             let HistoryPage { execution, events, next } = self.read(after).await?;
@@ -119,7 +119,7 @@ impl Reader {
     }
 }
 
-/// How a stream has ended.
+/// Encodes a stream's final status.
 pub(super) fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
     let mut trailers = HeaderMap::new();
     status.add_header(&mut trailers)?;

@@ -17,7 +17,7 @@ use super::call::Call;
 use super::serve::{Phase, Shared};
 use super::status;
 
-/// Answers once the hub can take work, and on its standby: workers ask this before they open their stream.
+/// Responds once the hub accepts work, and also on its standby. Workers call this before opening their stream.
 pub(super) async fn hello(call: Call, (): ()) -> Result<(), Status> {
     if *call.shared.phase.borrow() != Phase::Serving {
         return Err(Shared::stopping());
@@ -42,7 +42,7 @@ pub(super) async fn create(
     let created = match node.create_hub(name, divided, by).await {
         Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
             ask_second_person(node, name, by).await.map_err(|error| status::hub(&error))?;
-            // Also of a hub that is deleted already: this is what a locked cluster refuses.
+            // Attempted even if the hub is already deleted, because this is the step that a locked cluster rejects.
             match node.delete_hub(name, by).await {
                 Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
@@ -61,7 +61,7 @@ pub(super) async fn create(
     }
 }
 
-/// Where the removal of a hub needs an approval that is not there, it is asked for while the hub still works.
+/// Requests two-person approval for the removal, if it is needed and missing, while the hub still works.
 async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
     let charter = node.charter().await?;
     if !charter.needs_approval || charter.lock() == Lock::Locked {
@@ -76,12 +76,12 @@ async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(),
     if node.approvals().await?.iter().any(is_given) {
         return Ok(());
     }
-    // Who tries is refused, and with that has asked. An approval would be used up by it.
+    // The rejected attempt files the approval request. It would consume an existing approval.
     node.remove_hub(name, by).await
 }
 
-/// A hub was to begin afresh, and a step failed when the old one was `gone` already. What the step says of itself,
-/// that nothing was changed, is not true of the call.
+/// The status for a recreation that failed after the old hub was `gone`. The failed step reports that nothing was
+/// changed, which is not true of the whole call.
 fn half_done(name: &str, gone: &str, error: &HubError) -> Status {
     let done = format!("the old task hub {name:?} was {gone}");
     if matches!(error, HubError::Unavailable(_)) {
@@ -92,7 +92,7 @@ fn half_done(name: &str, gone: &str, error: &HubError) -> Status {
     Status::with_metadata(step.code(), format!("{done}, and then: {error}"), step.metadata().clone())
 }
 
-/// Deletes the hub that is meant, so that it can still be brought back.
+/// Soft-deletes the call's hub.
 pub(super) async fn delete(
     call: Call,
     _request: proto::DeleteTaskHubRequest,
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_lost_the_old_hub_is_not_told_that_nothing_was_changed() {
+    fn failed_recreation_does_not_claim_that_nothing_changed() {
         let told = |error: HubError| {
             let status = half_done("orders", "deleted", &error);
             let text = status.message();

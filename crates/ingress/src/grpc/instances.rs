@@ -30,13 +30,13 @@ use super::{check, convert, status};
 /// Instances in one batch.
 pub(super) const BATCH_MAX: usize = 500;
 
-/// After so long a wait reads its instance again that nobody has shown it.
+/// A wait retries a failed read of its instance after this long.
 const READ_AGAIN: Duration = Duration::from_secs(1);
-/// What clients of 2023 say in a policy: to refuse the start, whatever status the instance has.
+/// Reuse policy action of 2023 clients: reject the start, whatever the existing instance's status.
 const REFUSE: i32 = 0;
-/// To start nothing where it has one of the policy's statuses.
+/// Ignore the start if the existing instance has one of the policy's statuses.
 const LEAVE: i32 = 1;
-/// To replace such an instance, also a running one.
+/// Replace such an instance, even if it is running.
 const REPLACE: i32 = 2;
 
 /// Creates an instance.
@@ -64,7 +64,7 @@ pub(super) async fn start(
         tags: check::tags(request.tags)?,
         scheduled_start: check::scheduled_start(request.scheduled_start_timestamp),
         reuse: match request.orchestration_id_reuse_policy {
-            // It looks like the later policy, which would replace what has one of the statuses.
+            // This encodes like the newer policy, which would replace instances with the listed statuses.
             Some(policy) if policy.action == REFUSE && call.is_go() => None,
             Some(policy) => Some(reuse_policy(policy)?),
             None => None,
@@ -77,7 +77,7 @@ pub(super) async fn start(
     }
     let reply = hub.ask(&instance, Command::StartOrchestration(start)).await;
     match reply.map_err(|error| status::unavailable(&error))? {
-        // A start that is sent again is known by its execution id, and its caller has given that to another too.
+        // Starts are deduplicated by execution id, and the caller has also used this one for another instance.
         Reply::Started { instance: other, .. } if other != instance => {
             Err(status::unavailable(&Unavailable::Unknown))
         }
@@ -92,7 +92,7 @@ pub(super) async fn start(
     }
 }
 
-/// Whether the caller is content with the instance that is there.
+/// Whether the caller's policy accepts the existing instance.
 async fn is_left(
     call: &Call,
     instance: &InstanceId,
@@ -104,7 +104,7 @@ async fn is_left(
     Ok(found.is_some_and(|view| policy.replaceable_status.contains(&view.status.wire())))
 }
 
-/// A policy that would replace a running instance must allow to end it first.
+/// A policy that replaces running instances must also allow terminating them.
 fn reuse_policy(policy: proto::OrchestrationIdReusePolicy) -> Result<ReusePolicy, Failure> {
     let mut running = Vec::new();
     for number in &policy.replaceable_status {
@@ -131,7 +131,7 @@ fn reuse_policy(policy: proto::OrchestrationIdReusePolicy) -> Result<ReusePolicy
     Ok(ReusePolicy { replaceable: policy.replaceable_status })
 }
 
-/// The policy of a start that brings none.
+/// The default for a start without a reuse policy.
 fn reuse_unsaid(setting: IdReusePolicy) -> Option<ReusePolicy> {
     let finished = [Status::Completed, Status::Failed, Status::Canceled, Status::Terminated];
     match setting {
@@ -142,7 +142,7 @@ fn reuse_unsaid(setting: IdReusePolicy) -> Option<ReusePolicy> {
     }
 }
 
-/// What is known about an instance.
+/// Reads an instance's state.
 pub(super) async fn get(
     call: Arc<Call>,
     request: proto::GetInstanceRequest,
@@ -174,8 +174,8 @@ pub(super) async fn wait_for_completion(
     wait(call, request, Until::Ended, StatusName::is_terminal).await
 }
 
-/// Waits, for as long as the caller does: also for an instance that does not exist yet, and across a
-/// change of leader. Nothing is polled, and all is freed when the caller goes.
+/// Waits as long as the caller does, even for an instance that does not exist yet and across leader changes. It uses
+/// notifications, and frees everything when the caller disconnects.
 async fn wait(
     call: Arc<Call>,
     request: proto::GetInstanceRequest,
@@ -185,7 +185,7 @@ async fn wait(
     let instance = call.instance(&request.instance_id)?;
     let hub = call.hub().await?;
     let with_values = request.get_inputs_and_outputs;
-    // Watched before it is read: a change in between is not lost.
+    // Register before the read, so that a change in between is not missed.
     let watch = hub.watch(&instance, until);
     loop {
         let is_unread = match hub.instance(&instance, with_values).await {
@@ -199,7 +199,7 @@ async fn wait(
             biased;
             status = call.until_over() => return Err(status),
             () = watch.changed() => {}
-            // Its leader may only have been slow, and an instance that has ended changes no more.
+            // The leader may only have been slow, and a finished instance triggers no more notifications.
             () = async { tokio::time::sleep(READ_AGAIN).await }, if is_unread => {}
             () = call.shared.reached(Phase::Stopped) => return Err(Shared::stopping()),
         }
@@ -222,7 +222,7 @@ pub(super) async fn raise_event(
     Ok(proto::RaiseEventResponse {})
 }
 
-/// Asks an instance to end. One that does not exist has ended as far as the caller is concerned.
+/// Requests termination. A missing instance counts as success.
 pub(super) async fn terminate(
     call: Call,
     request: proto::TerminateRequest,
@@ -243,7 +243,6 @@ pub(super) async fn terminate(
     }
 }
 
-/// Holds an instance.
 pub(super) async fn suspend(
     call: Call,
     request: proto::SuspendRequest,
@@ -258,7 +257,6 @@ pub(super) async fn suspend(
     Ok(proto::SuspendResponse {})
 }
 
-/// Lets a held instance go on.
 pub(super) async fn resume(
     call: Call,
     request: proto::ResumeRequest,
@@ -289,7 +287,7 @@ async fn change(call: &Call, instance: &InstanceId, command: Command) -> Result<
     }
 }
 
-/// Ends instances without asking their workers, and names those that could not be ended.
+/// Terminates instances without involving workers, and returns those that could not be terminated.
 pub(super) async fn skip_graceful_terminations(
     call: Call,
     request: proto::SkipGracefulOrchestrationTerminationsRequest,
@@ -308,7 +306,7 @@ pub(super) async fn skip_graceful_terminations(
     Ok(proto::SkipGracefulOrchestrationTerminationsResponse { unterminated_instance_ids: unterminated })
 }
 
-/// Whether the instance was running and has been ended.
+/// Returns whether the instance was running and is now terminated.
 async fn end_at_once(call: &Call, id: &str, reason: Option<String>) -> Result<bool, Failure> {
     let Ok(instance) = &call.instance(id) else { return Ok(false) };
     let hub = call.hub().await?;
@@ -348,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_2023_replace_running_instances_where_they_say_so() {
+    fn legacy_replace_action_replaces_running_instances() {
         let replaceable_status = vec![Status::Running as i32];
         assert!(
             reuse_policy(proto::OrchestrationIdReusePolicy { replaceable_status, action: REPLACE }).is_ok()
@@ -356,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_with_numbers_that_are_no_status_is_refused() {
+    fn policy_with_invalid_statuses_is_rejected() {
         for number in [2, 8, -1] {
             let policy = proto::OrchestrationIdReusePolicy { replaceable_status: vec![number], action: 0 };
             assert!(reuse_policy(policy).is_err(), "{number}");
@@ -364,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_without_a_policy_replaces_finished_instances_only_where_the_setting_says_so() {
+    fn start_without_a_policy_replaces_finished_instances_only_if_configured() {
         let set = |value: &'static str| {
             let loader = Loader::new(Profile::Dev).flag("--reuse", "hubs.id_reuse_policy", value);
             loader.load().expect("a setting").config.hubs.id_reuse_policy

@@ -25,13 +25,13 @@ use super::cursor::{self, ByCompletion};
 use super::instances::BATCH_MAX;
 use super::{check, convert, entities, status};
 
-/// Instances in a page where the caller states none.
+/// Default page size.
 const PAGE_DEFAULT: usize = 100;
-/// Instances in a page at most; Python's default is "all".
+/// Maximum page size. The Python SDK requests all instances by default.
 const PAGE_MAX: usize = 1_000;
-/// Reads of each partition for one stretch of ended instances.
+/// Reads per partition in one scan of finished instances.
 const SPAN_READS_MAX: usize = 8;
-/// Instances purged at once for one call.
+/// Concurrent purges per call.
 const AT_ONCE: usize = 64;
 
 pub(super) fn page_size(asked: i32) -> usize {
@@ -79,7 +79,7 @@ async fn instances(
     lists::instances(hub, wanted, from, size).await.map_err(|error| status::unavailable(&error))
 }
 
-/// Does in its turn what asks partitions many things.
+/// Runs a request that fans out to partitions, under the hub's bulk limiter.
 pub(super) async fn in_bulk<T>(
     hub: &Hub,
     work: impl Future<Output = Result<T, Status>>,
@@ -87,7 +87,7 @@ pub(super) async fn in_bulk<T>(
     hub.bulk().run(Box::pin(work)).await.map_err(|error| status::unavailable(&error))?
 }
 
-/// Instances that have ended, in order of (time, id).
+/// Lists finished instances by completion time, then id.
 pub(super) async fn list_ids(
     call: Arc<Call>,
     request: proto::ListInstanceIdsRequest,
@@ -103,7 +103,7 @@ pub(super) async fn list_ids(
         after: ByCompletion::parse(request.last_instance_key.as_deref())?,
         statuses,
     };
-    // The SDKs' export of histories takes an empty page for the last. Others have their turn between two stretches.
+    // The SDKs' history export treats an empty page as the last. Other bulk requests can run between scans.
     let mut rows = size + 1;
     loop {
         let (found, last) = in_bulk(&hub, ended_within(&hub, &span, size, rows)).await?;
@@ -117,7 +117,7 @@ pub(super) async fn list_ids(
     }
 }
 
-/// The first `size` in a stretch that is read so many `rows` at a time, and from where to go on.
+/// Scans `rows` at a time. Returns up to `size` matches and the position to continue from.
 async fn ended_within(
     hub: &Hub,
     span: &Span,
@@ -125,7 +125,7 @@ async fn ended_within(
     rows: usize,
 ) -> Result<(Vec<ByCompletion>, Option<ByCompletion>), Status> {
     let mut found = Vec::new();
-    // Everything up to here has been looked at, in every partition.
+    // Every partition has been scanned up to here.
     let mut seen: Option<ByCompletion> = None;
     for (some, upto) in
         bulk::each(0..hub.partitions(), |number| span.read(hub, PartitionId(number), rows)).await?
@@ -143,7 +143,7 @@ async fn ended_within(
     Ok((found, last))
 }
 
-/// Which ended instances are asked for.
+/// Selects finished instances.
 struct Span {
     from: Timestamp,
     to: Timestamp,
@@ -152,7 +152,7 @@ struct Span {
 }
 
 impl Span {
-    /// The first `size` of one partition, and up to where it was looked at, if not to its end.
+    /// Returns one partition's first `size` matches, and where the scan stopped if it was incomplete.
     async fn read(
         &self,
         hub: &Hub,
@@ -184,7 +184,7 @@ impl Span {
     }
 }
 
-/// Removes instances that have ended: one, a batch, or all that pass a filter.
+/// Purges finished instances: one, a batch, or all that match a filter.
 pub(super) async fn purge(
     call: Call,
     request: proto::PurgeInstancesRequest,
@@ -193,7 +193,7 @@ pub(super) async fn purge(
     let hub = call.hub().await?;
     let recursive = request.recursive;
     let like = Purge { recursive, caller: call.principal.name().to_owned(), ..Purge::default() };
-    // An entity's state is not lost to a caller that means orchestrations.
+    // A purge of orchestrations must not delete an entity's state.
     let is_meant = |id: &String| !(request.is_orchestration && EntityId::is_meant(id));
     let is_one = match &request.request {
         Some(Request::InstanceId(_)) => true,
@@ -224,7 +224,7 @@ pub(super) async fn purge(
         Some(Request::PurgeInstanceFilter(mut filter)) => {
             filter.runtime_status.sort_unstable();
             filter.runtime_status.dedup();
-            // A second person approves of these words, so all that matters is in them.
+            // Two-person approval covers this text, so it must include every relevant parameter.
             let with = if recursive { ", with their sub-orchestrations" } else { "" };
             note(&call, "purge", format!("begun: {filter:?}{with}")).await?;
             match purge_filtered(&call, &hub, filter, recursive).await {
@@ -235,7 +235,7 @@ pub(super) async fn purge(
                     purged
                 }
                 Err(why) => {
-                    // The caller is told why it broke off, also where the audit log does not answer either.
+                    // Return the original error even if the audit log is also unavailable.
                     drop(note(&call, "purge-broke-off", why.message().to_owned()).await);
                     return Err(status::in_part(why));
                 }
@@ -248,16 +248,16 @@ pub(super) async fn purge(
     })
 }
 
-/// Audits a purge by filter and its result. A purge by id is recorded in its partition instead, because
-/// programs do that all day, also while the catalog is away.
+/// Audits a purge by filter and its result. A purge by id is recorded in its partition instead, because it is frequent
+/// and must work while the catalog is unavailable.
 async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
     let deed = deed(verb, call.hub_name(), &detail);
     let noted = call.shared.node.note_deed(call.principal.name(), deed).await;
     noted.map_err(|error| status::hub(&error))
 }
 
-/// Instances that have not ended are left alone and not counted; of entities the state goes. `like`: the command,
-/// but for its instance.
+/// Skips unfinished instances without counting them, and deletes the state of entities. `like` is the template for each
+/// instance's command.
 async fn purge_all(call: &Call, hub: &Hub, ids: &[String], like: &Purge) -> Result<u32, Status> {
     Ok(bulk::each(ids, |id| purge_one(call, hub, id, like)).await?.into_iter().sum())
 }
@@ -279,7 +279,7 @@ async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32
     }
 }
 
-/// How many went, and whether that was all before the caller's timeout.
+/// Returns the number purged, and whether the purge completed within the caller's timeout.
 async fn purge_filtered(
     call: &Call,
     hub: &Hub,
@@ -310,7 +310,7 @@ async fn purge_filtered(
         let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
         count += in_bulk(hub, purge_all(call, hub, &ids, &like)).await?;
         match page.next {
-            // The next call begins at the beginning again: one that has purged nothing would never get further.
+            // Each call scans from the start, so stopping before the first purge would never make progress.
             Some(next) if count == 0 || deadline.is_none_or(|deadline| clock.monotonic() < deadline) => {
                 from = next
             }

@@ -8,7 +8,7 @@ use server::observe::metrics::RequestMetrics;
 
 macro_rules! calls {
     ($($name:ident $action:ident,)*) => {
-        /// One call of the service.
+        /// A method of the service.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum Rpc {
             $($name,)*
@@ -17,7 +17,7 @@ macro_rules! calls {
         impl Rpc {
             pub(crate) const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The call of this name.
+            /// Looks up a method by name.
             pub(super) fn parse(name: &str) -> Option<Self> {
                 match name {
                     $(stringify!($name) => Some(Self::$name),)*
@@ -31,7 +31,7 @@ macro_rules! calls {
                 }
             }
 
-            /// What its caller must be allowed.
+            /// The permission that the method requires.
             pub(crate) fn action(self) -> Action {
                 match self {
                     $(Self::$name => Action::$action,)*
@@ -73,7 +73,7 @@ calls! {
     SkipGracefulOrchestrationTerminations Write,
 }
 
-/// A counter for each call that was answered well: these are frequent, so their counters are kept.
+/// Success counters by method, cached because successes are frequent.
 #[derive(Debug)]
 pub(super) struct Handled(Vec<Counter>);
 
@@ -94,7 +94,7 @@ mod tests {
     use prost::Message;
 
     #[test]
-    fn every_call_of_the_protobuf_file_is_here_with_what_it_needs() {
+    fn every_protobuf_method_is_listed_with_its_permission() {
         let set = prost_types::FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("a descriptor set");
         let service = set.file.iter().flat_map(|file| &file.service).next().expect("a service");
         let named: Vec<&str> = service.method.iter().map(|method| method.name()).collect();

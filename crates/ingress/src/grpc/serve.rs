@@ -30,34 +30,34 @@ use crate::unread::ResponseBudget;
 
 /// The service's name, for health checks.
 const SERVICE: &str = "TaskHubSidecarService";
-/// How often it is looked whether the node serves.
+/// Interval for checking whether the node is serving.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// After so many looks in a row at which it does not, balancers have heard of it.
+/// After this many consecutive failed checks, load balancers have noticed.
 const LOOKS_UNSERVED: u32 = 10;
 
-/// What may be set.
+/// Listener settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// The largest message that is read.
     pub message_bytes_max: usize,
-    /// Bytes of clients' large messages that have come in part, and as many of workers'.
+    /// Memory budget for partly received large messages. Clients and workers each get this much.
     pub arriving_bytes_max: usize,
-    /// How often a silent connection is asked whether it is there.
+    /// Interval between keepalive pings on an idle connection.
     pub keepalive: Duration,
     /// Idle timeout while reading a request message.
     pub message_wait: Duration,
-    /// Whether the reflection service answers.
+    /// Whether to serve gRPC reflection.
     pub reflection: bool,
 }
 
-/// Where a node is in its life, for its listeners.
+/// The shutdown phase of a node's listeners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// Everything is served.
     Serving,
     /// Workers' streams have ended; calls are answered.
     Draining,
-    /// Connections end.
+    /// Connections are closing.
     Stopped,
 }
 
@@ -69,35 +69,35 @@ pub enum Error {
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
-/// What all calls share.
+/// State shared by all calls.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) node: Arc<Node>,
     pub(super) options: Options,
     pub(super) phase: watch::Receiver<Phase>,
-    /// Told when connections and workers' streams are to end, although the node goes on.
+    /// Notified to close connections and worker streams while the node keeps running.
     sends_away: Notify,
-    /// Calls that were answered well.
+    /// Counts successful calls.
     pub(super) handled: Handled,
-    /// Turns' answers that arrive in parts.
+    /// Incomplete chunked turn responses.
     pub(super) parts: Parts,
-    /// For large answers until they are read.
+    /// Memory budget for large responses that clients have not read yet.
     pub(super) room: ResponseBudget,
-    /// Bytes that clients' large messages may still take until they are whole.
+    /// Remaining budget for partly received large messages from clients, in bytes.
     pub(super) from_clients: Arc<Semaphore>,
-    /// The same of workers': no client shall make them do their work again.
+    /// A separate budget for workers, so that clients cannot force them to redo work.
     pub(super) from_workers: Arc<Semaphore>,
 }
 
 impl Shared {
     /// Returns once the phase is `phase` or later.
     pub(super) async fn reached(&self, phase: Phase) {
-        // The sender's end is the node's end.
+        // The sender is dropped only when the node stops.
         let mut now = self.phase.clone();
         let _ended = now.wait_for(|now| *now >= phase).await;
     }
 
-    /// Returns why a caller is to connect again: `phase` has come, or the node has served nobody for a while.
+    /// Resolves to the reason for a caller to reconnect: `phase` was reached, or the node has not served for a while.
     pub(super) async fn until_sent_away(&self, phase: Phase) -> Status {
         tokio::select! {
             biased;
@@ -150,7 +150,7 @@ pub async fn serve(
     Ok(())
 }
 
-/// Says whether the node serves, until it drains.
+/// Updates the health service until the node drains.
 async fn keep_reporting(shared: &Shared, reporter: &HealthReporter) {
     let (mut reported, mut unserved) = (None, 0);
     loop {

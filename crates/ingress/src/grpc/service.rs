@@ -34,7 +34,7 @@ use crate::unread::Unread;
 
 /// All paths begin with this.
 const PREFIX: &str = "/TaskHubSidecarService/";
-/// Balancers ask this, and prove nothing.
+/// Load balancers call this without credentials.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 const HEALTH_BYTES_MAX: usize = 512;
 
@@ -47,7 +47,7 @@ pub(super) struct TaskHubService {
     pub(super) others: Routes,
     /// The client's authentication state; `None` on an open listener.
     pub(super) visitor: Option<Arc<ClientConnection>>,
-    /// Of this connection.
+    /// Shared by the calls of this connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
 }
@@ -63,7 +63,7 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
         }
         let path = request.uri().path();
         if path == batched::PATH {
-            // It is what `GetWorkItems` is, and takes the same permission.
+            // Equivalent to `GetWorkItems`, so it requires the same permission.
             return self
                 .caller(Rpc::GetWorkItems, request)
                 .streamed_by(|call, said| batched::work(call, said).map_ok(body));
@@ -111,7 +111,7 @@ fn refuse(kind: &codes::Code, code: Code, told: &str) -> Answer {
 }
 
 impl TaskHubService {
-    /// The same for a new connection.
+    /// Clones the service for a new connection.
     pub(super) fn of_connection(&self) -> Self {
         Self { latest: Arc::default(), unread: self.shared.room.share(), ..self.clone() }
     }
@@ -133,7 +133,7 @@ impl TaskHubService {
         }
     }
 
-    /// Anybody may ask, so nobody may leave more than a name lying here, nor that for long.
+    /// Unauthenticated, so the request must arrive promptly and be no larger than a service name.
     async fn health(self, request: HttpRequest<Incoming>) -> Result<http::Response<AnswerBody>, Infallible> {
         let (head, body) = request.into_parts();
         let whole =
@@ -214,7 +214,7 @@ impl Caller {
         self.answered_by(move |call, message| handler(call, message).map_ok(|answer| unary::framed(&answer)))
     }
 
-    /// A call that changes nothing, and whose answer may be large.
+    /// Serves a read-only call whose response may be large.
     fn reading<In, Out, Answering>(self, handler: fn(Arc<Call>, In) -> Answering) -> Answer
     where
         In: Message + Default + Clone + 'static,
@@ -228,7 +228,7 @@ impl Caller {
                     handler(Arc::clone(&call), message.clone()).map_ok(|answer| (unary::framed(&answer), ()))
                 };
                 let (answer, ()) = call.unread.answer(read).await?;
-                // Its turn may have been long in coming.
+                // The credential may have become invalid during the wait for response budget.
                 call.is_still_known().map(|()| answer)
             }
         })
@@ -248,7 +248,7 @@ impl Caller {
         let metadata = MetadataMap::from_headers(head.headers);
         let deadline = deadline::of(&metadata);
         Box::pin(async move {
-            // Pinned, because each hand that a future goes through keeps room for a copy of it.
+            // Pinned, because every async function that takes a future by value reserves space for a copy.
             let answered = pin!(async {
                 let call = Call::begin(asker, metadata).await?;
                 let (message, _share) = match call.read(body).await? {
@@ -257,7 +257,7 @@ impl Caller {
                         return Ok((Box::pin(token_recovery::settle(call, refused)).await?, None, None));
                     }
                 };
-                // In boxes: most calls ask the leader, and do not carry these around.
+                // Boxed, so that ordinary calls to the leader do not pay for the size of these futures.
                 if let Some(wish) = call.wish()? {
                     let answered = queued::answered(wish, handler(call, message));
                     return Box::pin(answered).await.map(|(answer, number)| (answer, None, number));
@@ -308,7 +308,7 @@ impl Caller {
             let (head, body) = request.into_parts();
             let metadata = MetadataMap::from_headers(head.headers);
             let deadline = deadline::of_stream(&metadata);
-            // As for one answer: nothing is read of who may not ask, and nobody keeps half a message here.
+            // As for unary calls, authorization precedes reading, and a partial message times out.
             let begun = async { handler(Call::begin(asker, metadata).await?, body).await };
             let answer = deadline::keep_streaming(deadline, Box::pin(begun)).await.map_or_else(
                 Status::into_http,
@@ -323,12 +323,12 @@ impl Caller {
     }
 }
 
-/// Encoded messages, one after the other.
+/// A response body that streams encoded messages.
 fn body(messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Body {
     Body::new(EncodeBody::new_server(Copy, messages, None, SingleMessageCompressionOverride::default(), None))
 }
 
-/// Counts an answer by what it begins with: a stream that fails later counts as begun.
+/// Counts a response by its initial status, even if its stream fails later.
 fn counted(shared: &Shared, rpc: Rpc, answer: http::Response<Body>) -> http::Response<Body> {
     match answer.headers().get("grpc-status").and_then(|code| code.to_str().ok()) {
         None | Some("0") => shared.handled.of(rpc).inc(),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_each_step_or_each_end_is_small() {
+    fn completion_and_wait_futures_are_small() {
         let sizes = [
             future_bytes(answers::complete_turn),
             future_bytes(answers::complete_activity),

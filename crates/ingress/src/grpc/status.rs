@@ -20,22 +20,22 @@ use crate::excerpt::excerpt;
 
 /// Percent-encoding can triple a message, and clients discard a status whose trailers exceed 8 KiB.
 const MESSAGE_BYTES_MAX: usize = 2 << 10;
-/// The metadata entry with the register's code.
+/// The metadata key for the `OL-` code.
 pub(super) const CODE: &str = "outlast-code";
 
-/// A refusal of a kind that the register knows.
+/// A status with an `OL-` code.
 pub(super) fn coded(kind: &codes::Code, code: Code, told: impl Into<String>) -> Status {
     let mut status = Status::new(code, excerpt(told.into(), MESSAGE_BYTES_MAX));
     status.metadata_mut().insert(CODE, MetadataValue::from_static(kind.id));
     status
 }
 
-/// The caller's mistake.
+/// An invalid request.
 pub(super) fn invalid(kind: &codes::Code, told: impl Into<String>) -> Status {
     coded(kind, Code::InvalidArgument, told)
 }
 
-/// It is not known who calls.
+/// Authentication failed.
 pub(super) fn unproved(why: AuthError) -> Status {
     let (kind, code) = match why {
         AuthError::NotReady => (&codes::NOT_READY, Code::Unavailable),
@@ -64,7 +64,7 @@ pub(super) fn unavailable(error: &Unavailable) -> Status {
     coded(kind, code, error.to_string())
 }
 
-/// The same failure of one step among several: "nothing was changed" is true only of that step.
+/// Adapts the failure of one step among several: "nothing was changed" is true only of that step.
 pub(super) fn in_part(failure: Status) -> Status {
     if failure.code() != Code::Unavailable {
         return failure;
@@ -166,25 +166,25 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
     }
 }
 
-/// Why a command is refused that names a large text nobody has brought.
+/// The error text for a command that references a large payload that was never uploaded.
 pub(super) fn text_reserved() -> String {
     "a name, reason, status or failure contains U+10FFFF followed by 72 digits, which is reserved for large \
      payload references; nothing was changed"
         .to_owned()
 }
 
-/// The JavaScript SDK looks for these words.
+/// The JavaScript SDK matches on this wording.
 fn not_allowed(kind: &codes::Code, instance: &str, why: &str, what: &str) -> Status {
     let told = format!("instance {instance:?} {why}: a {what} is not allowed; nothing was changed");
     coded(kind, Code::FailedPrecondition, told)
 }
 
-/// Whether it is what [`stale`] makes.
+/// Whether the status came from [`stale`].
 pub(super) fn is_stale(status: &Status) -> bool {
     status.message() == stale().message()
 }
 
-/// An answer to a work item that is not the worker's any more.
+/// The work item is no longer assigned to the responding worker.
 pub(super) fn stale() -> Status {
     coded(
         &codes::STALE_WORK_ITEM,
@@ -193,7 +193,7 @@ pub(super) fn stale() -> Status {
     )
 }
 
-/// A token that is none of this hub's.
+/// A completion token is invalid for this hub.
 pub(super) fn token(invalid: Invalid) -> Status {
     let code = match invalid {
         Invalid::Missing | Invalid::Malformed | Invalid::WrongSignature => Code::InvalidArgument,
@@ -203,13 +203,13 @@ pub(super) fn token(invalid: Invalid) -> Status {
     coded(&codes::TOKEN_INVALID, code, invalid.to_string())
 }
 
-/// An answer of a kind that does not fit its question: a defect of ours.
+/// A reply has the wrong type for its request, which is a server bug.
 pub(super) fn unexpected(what: &impl std::fmt::Debug) -> Status {
     debug_assert!(false, "unexpected answer: {what:?}");
     defect(format!("internal server error: unexpected reply {what:?}"))
 }
 
-/// What was believed impossible.
+/// An internal invariant was violated.
 pub(super) fn defect(told: String) -> Status {
     coded(&codes::INTERNAL, Code::Internal, told)
 }

@@ -31,15 +31,15 @@ pub(super) const PREFIX_BYTES: usize = 5;
 /// Messages up to this length are limited only by their number, in both directions.
 pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
 
-/// A request whose message is not taken.
+/// A request whose message was rejected.
 pub(super) struct Refused {
     pub(super) status: Status,
-    /// What has come of its body, and what is still to come.
+    /// The part of the body received so far, followed by the unread rest.
     pub(super) begun: Bytes,
     pub(super) rest: Incoming,
 }
 
-/// The one message of a request.
+/// Reads the single message of a request.
 pub(super) async fn read<In: Message + Default>(
     mut body: Incoming,
     shared: &Shared,
@@ -68,8 +68,8 @@ pub(super) fn is_compressed(prefix: &[u8]) -> bool {
     prefix.first() == Some(&1)
 }
 
-/// The next message of a worker's stream; `None`: it has ended. `ahead`: what has come beyond the one before. A worker
-/// may be silent between messages, and not within one.
+/// Reads the next message of a worker's stream, or `None` at its end. `ahead` buffers bytes beyond the previous
+/// message. The idle timeout applies only within a message.
 pub(super) async fn read_on(
     body: &mut Incoming,
     ahead: &mut Bytes,
@@ -98,12 +98,12 @@ pub(super) async fn read_on(
     FromWorker::decode(message).map(Some).map_err(|error| unreadable(&format!("decode a message: {error}")))
 }
 
-/// The next bytes of a body; `None`: it has ended.
+/// Reads the next bytes of a body, or `None` at its end.
 pub(super) async fn next(body: &mut Incoming, options: &Options) -> Result<Option<Bytes>, Status> {
     if body.is_end_stream() {
         return Ok(None);
     }
-    // Mostly it has come with its headers, and needs no timer.
+    // The data usually arrives with the headers and needs no timer.
     data_of(match body.frame().now_or_never() {
         Some(frame) => frame,
         None => Box::pin(in_time(body.frame(), options)).await?,
@@ -117,7 +117,7 @@ fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, 
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
 
-/// What one message holds of the bytes that may be arriving at once.
+/// One message's share of the budget for partly received messages.
 struct Reservation<'a> {
     all: &'a Semaphore,
     held: Option<SemaphorePermit<'a>>,
@@ -143,7 +143,7 @@ impl<'a> Reservation<'a> {
     }
 }
 
-/// INTERNAL is what the protocol says for this.
+/// gRPC prescribes INTERNAL for this.
 fn unreadable(told: &str) -> Status {
     status::coded(&codes::BODY_INVALID, Code::Internal, told)
 }
@@ -163,13 +163,13 @@ pub(super) fn in_time<T>(
     tokio::time::timeout(options.message_wait, awaited).map_err(late)
 }
 
-/// The length of the message that begins with these bytes, once its prefix is there.
+/// The message's declared length, once its prefix is complete.
 fn announced(mut begun: impl Buf) -> Option<usize> {
     let length = begun.try_get_u8().and_then(|_compressed| begun.try_get_u32()).ok()?;
     Some(usize::try_from(length).unwrap_or(usize::MAX))
 }
 
-/// What has arrived of a body. Invariant: `rest` is empty or holds everything.
+/// The received part of a body. Invariant: `rest` is empty or holds everything.
 #[derive(Default)]
 struct Gathered {
     first: Bytes,
@@ -199,7 +199,7 @@ impl Gathered {
             .map(Some)
     }
 
-    /// Takes as much of `ahead` as belongs to this message; whether that is whole then.
+    /// Moves this message's bytes out of `ahead`. Returns whether the message is complete.
     fn take_from(&mut self, ahead: &mut Bytes) -> bool {
         let announced = announced(self.bytes().chain(&ahead[..])).unwrap_or(usize::MAX);
         let whole = announced.saturating_add(PREFIX_BYTES);
@@ -226,7 +226,7 @@ impl Gathered {
         if self.rest.is_empty() { self.first } else { self.rest.freeze() }
     }
 
-    /// Refuses what can never become a message, before more of it is taken in.
+    /// Rejects an invalid message before more of it is read.
     fn check(&self, bytes_max: usize) -> Result<(), Status> {
         let Some(announced) = announced(self.bytes()) else { return Ok(()) };
         if self.bytes()[0] > 1 {
@@ -242,7 +242,7 @@ impl Gathered {
         Ok(())
     }
 
-    /// The encoded message; `check` has found nothing against it.
+    /// The encoded message. Call this after `check` has passed.
     fn message(&self) -> Result<&[u8], Status> {
         let announced = announced(self.bytes()).ok_or_else(|| unreadable("the request has no message"))?;
         let bytes = &self.bytes()[PREFIX_BYTES..];
@@ -253,37 +253,37 @@ impl Gathered {
     }
 }
 
-/// The body of an answer.
+/// A response body.
 #[derive(Debug, Default)]
 pub(super) enum AnswerBody {
-    /// Nothing, or nothing more. A refusal says everything in its headers.
+    /// Nothing left to send. An error response has only headers.
     #[default]
     Empty,
-    /// One message, and that all is well.
+    /// One message, then OK trailers.
     Message(Bytes),
-    /// That all is well.
+    /// Only the OK trailers remain.
     Well,
-    /// A stream, or what another service answers.
+    /// A stream, or another service's response.
     Other(tonic::body::Body),
 }
 
-/// What stands before a message of this length.
+/// Writes the prefix for a message of this length.
 pub(super) fn put_prefix(length: usize, bytes: &mut Vec<u8>) {
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
 
-/// A message as it is sent.
+/// Encodes a message with its prefix.
 pub(super) fn framed(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
-    // Exactly: with room to spare, becoming `Bytes` takes another allocation.
+    // Exact capacity: with any to spare, converting to `Bytes` allocates again.
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     put_prefix(length, &mut bytes);
     message.encode_raw(&mut bytes);
     bytes.into()
 }
 
-/// An answer of one [`framed`] message.
+/// A response with one [`framed`] message.
 pub(super) fn answer(message: Bytes) -> Response<AnswerBody> {
     let mut response = Response::new(AnswerBody::Message(message));
     *response.headers_mut() = only(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_the_same_in_one_piece_and_in_many() {
+    fn message_decodes_the_same_from_one_chunk_or_many() {
         let framed = b"\0\0\0\0\x03abc";
         assert_eq!(gathered(&[framed]).unwrap(), "abc");
         let single: Vec<&[u8]> = framed.chunks(1).collect();
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_messages_of_a_stream_are_the_same_however_it_is_cut() {
+    fn stream_decodes_the_same_for_any_chunking() {
         let stream = b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x01d";
         for size in 1..=stream.len() {
             let (mut gathered, mut found) = (Gathered::default(), Vec::new());
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_finds_no_more_room_is_refused_and_leaves_its_own_to_others() {
+    fn message_over_the_budget_is_rejected_and_releases_its_reservation() {
         let arriving = Semaphore::new(100_000);
         let [mut first, mut second] = [&arriving; 2].map(Reservation::of);
         first.hold(60_000).and(second.hold(30_000)).unwrap();
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn malformed_message_is_rejected() {
         for (pieces, code) in [
             (&[b"".as_slice()] as &[&[u8]], Code::Internal),
             (&[b"\0\0\0\0\x03ab"], Code::Internal),
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_a_message_and_a_trailer() {
+    async fn response_is_a_message_and_trailers() {
         let message = PurgeInstancesResponse { deleted_instance_count: 300, ..Default::default() };
         let whole = answer(framed(&message)).into_body().collect().await.expect("it does not fail");
         assert_eq!(whole.trailers().expect("trailers")["grpc-status"], "0");

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_finds_no_room_for_a_credential_is_told_how_to_make_some() {
+    fn credential_limit_error_explains_how_to_free_a_slot() {
         let told = |count| refused(Refusal::Invalid, "ann", count).detail().to_owned();
         assert!(told(1_000).starts_with("the limit of 1000 credentials is reached; find expired"));
         assert_eq!(told(999), "credential \"ann\" is invalid");

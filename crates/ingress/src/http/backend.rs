@@ -178,7 +178,7 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// 32 random hex digits: a new execution's or request's id.
     fn fresh_id(&self) -> String;
-    /// The id of an instance whose caller named none.
+    /// Generates an instance id for a start without one.
     fn fresh_instance_id(&self) -> String {
         server::hex::time_ordered(self.fresh_id(), self.clock().wall())
     }
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_for_stuck_instances_gets_those_alone_whatever_they_are_shown_as() {
+    fn stuck_filter_matches_only_stuck_instances_of_any_status() {
         let filter = |words: &[&str]| {
             let statuses = words.iter().map(|word| StatusFilter::parse(word).expect("a word")).collect();
             Filter { statuses, ..Filter::default() }

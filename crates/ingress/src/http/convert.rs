@@ -47,7 +47,7 @@ pub(super) fn status_name(status: Status) -> StatusName {
     }
 }
 
-/// A hub; `instances` where it is open.
+/// Converts a hub. `instances` is set if it is open.
 pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> Hub {
     let state = if view.deleted.is_some() { HubState::Deleted } else { HubState::Active };
     Hub {
@@ -141,7 +141,7 @@ pub(super) fn instance(view: InstanceView, partitions: u32, standings: &[ItemSta
     }
 }
 
-/// A failure with its causes, as deep as they are kept.
+/// Converts a failure with all its stored causes.
 pub(super) fn failure(details: FailureDetails) -> Failure {
     let mut chain = Vec::new();
     let mut next = Some(details);
@@ -180,7 +180,7 @@ fn plain(value: Value) -> serde_json::Value {
 /// The protocol has only doubles. Whole values are printed as integers.
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked first")]
 fn number(value: f64) -> serde_json::Value {
-    /// Up to here doubles have every whole number.
+    /// Doubles represent every integer up to here.
     const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= WHOLE_MAX { (value as i64).into() } else { value.into() }
 }
@@ -192,7 +192,7 @@ pub(super) fn recorded(number: u64, stored: &engine::partition::view::RecordedEv
     if is_unread { HistoryEvent { kind: "EventUnread".to_owned(), ..shown } } else { shown }
 }
 
-/// An event of a history; `number` is its place, from 1.
+/// Converts a history event. `number` is its position, starting at 1.
 pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
     let task = (event.event_id >= 0).then_some(event.event_id);
     // Orchestrators derive IDs from the turn's nanoseconds, and entity responses refer to those IDs.
@@ -360,7 +360,7 @@ fn unlocked(blank: HistoryEvent, event: engine::event::EntityUnlockSent) -> Hist
     HistoryEvent { request: Some(event.critical_section_id), instance: event.target_instance_id, ..blank }
 }
 
-/// Stored JSON text as it goes out; text that is no JSON becomes a JSON string.
+/// Returns stored JSON verbatim. Other text becomes a JSON string.
 pub(super) fn stored_json(text: &str) -> Box<RawValue> {
     let as_string = |text: &str| {
         let quoted = serde_json::Value::from(text).to_string();
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_says_of_which_kind_it_is() {
+    fn completion_event_includes_its_status() {
         let orchestration_status = StatusName::Terminated.wire();
         let end = engine::event::ExecutionCompleted { orchestration_status, ..Default::default() };
         let kind = Some(EventKind::ExecutionCompleted(end));
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_told_with_the_task_it_belongs_to() {
+    fn result_event_includes_its_task_id() {
         let kind = EventKind::TaskCompleted(TaskCompleted {
             task_scheduled_id: 3,
             result: Some("[1]".to_owned()),

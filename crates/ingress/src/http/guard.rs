@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_posts_for_somebody_is_carried_out_by_none() {
+    fn nodes_reject_probe_requests_sent_by_a_node() {
         let mut headers = HeaderMap::new();
         headers.insert(header::HOST, HeaderValue::from_static("127.0.0.1:4002"));
         headers.insert(PROBE_HEADER, HeaderValue::from_static("fail-back"));

@@ -208,7 +208,7 @@ impl NodeApi {
     }
 }
 
-/// A hub with how many instances it has by status, what is stuck, and whether locks are held.
+/// A hub with its instance counts by status, stuck work, and whether locks are held.
 async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
     let (mut stuck, mut stuck_entities, mut has_locks) = (0, 0, false);

@@ -79,7 +79,7 @@ pub(super) fn auth_problem(why: AuthError) -> Problem {
     Problem::new(code, why.to_string())
 }
 
-/// Whether a caller has what a route needs.
+/// Checks that the caller has a route's permission.
 pub(crate) fn permit(caller: &Principal, need: Need, hub: &str) -> Result<(), Denied> {
     match need {
         Nothing | Authenticated => Ok(()),
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_route_says_what_it_needs() {
+    fn every_route_declares_a_permission() {
         let documents = [super::super::document(), functions::description::document()];
         let routes = documents.iter().flat_map(|document| {
             let document: Value = serde_json::from_str(document).expect("the description is JSON");

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_of_a_request_has_a_status_of_its_own() {
+    fn every_request_error_code_has_an_explicit_status() {
         for code in codes::all().filter(|code| code.id.starts_with("OL-2")) {
             let is_grpc_only = [
                 codes::METADATA_INVALID,

@@ -173,7 +173,7 @@ mod tests {
     use super::super::tests::{Api, Fake, request};
 
     #[tokio::test]
-    async fn a_wish_is_one_that_is_known_and_what_is_not_queued_cannot_be_sent() {
+    async fn unknown_header_values_and_sends_of_unqueued_writes_are_rejected() {
         let api = Api::new(Fake::default());
         for (wish, status) in [("queue", 200), ("drop", 400)] {
             let suspend = request("POST", "/api/v1/hubs/orders/instances/x/suspend");

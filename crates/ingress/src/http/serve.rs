@@ -123,7 +123,7 @@ impl SharedBody {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether its end was reached.
+    /// Discards the rest of the body. Returns whether its end was reached.
     async fn throw_away(self) -> bool {
         let rest = Limited::new(self, UNWANTED_BYTES_MAX).collect();
         tokio::time::timeout(UNWANTED_WAIT, rest).await.is_ok_and(|read| read.is_ok())
@@ -167,7 +167,7 @@ async fn connection<S>(
     let mut served = std::pin::pin!(served);
     tokio::select! {
         biased;
-        // An error here is the caller's: it went away or did not speak HTTP.
+        // An error means that the client disconnected or did not use HTTP.
         _ended = &mut served => return,
         _ = closed.wait_for(|closed| *closed) => {}
     }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_idle_connection_does_not_hold_the_stop_up() {
+    async fn idle_connection_does_not_delay_shutdown() {
         let (address, stop, server) = started(Router::new()).await;
         let mut idle = TcpStream::connect(address).await.expect("it listens");
         // One request and its answer, so that the connection is known to be accepted.
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_head_without_end_is_refused() {
+    async fn endless_request_head_is_rejected() {
         let (address, _stop, _server) = started(Router::new()).await;
         let mut stream = TcpStream::connect(address).await.expect("it listens");
         let endless = format!("GET / HTTP/1.1\r\nhost: {}\r\n", "x".repeat(64 << 10));
@@ -245,7 +245,7 @@ mod tests {
         assert!(text.is_empty() || text.starts_with(b"HTTP/1.1 431"), "{}", String::from_utf8_lossy(&text));
     }
 
-    /// A connection on which a request with this line in its head has been refused by its handler, with no body sent.
+    /// Sends a request head with this line but no body, and returns the connection once the handler has rejected it.
     async fn refused_early(line: &str) -> (TcpStream, oneshot::Sender<()>) {
         let (refusing, mut has_refused) = tokio::sync::mpsc::channel(1);
         let refuse = move || async move {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_is_refused_before_its_body_came_costs_the_next_one_nothing() {
+    async fn rejection_before_the_body_arrives_does_not_affect_the_next_request() {
         for (line, body) in
             [("content-length: 2", "{}"), ("transfer-encoding: chunked", "2\r\n{}\r\n0\r\n\r\n")]
         {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_says_so_where_the_body_is_not_waited_for_and_the_connection_ends() {
+    async fn response_announces_the_close_if_the_body_is_not_drained() {
         for line in ["content-length: 2", "content-length: 2\r\nexpect: 100-continue"] {
             let (mut stream, _stop) = refused_early(line).await;
             let answer = read(&mut stream).await;

@@ -136,7 +136,7 @@ mod tests {
 
     use super::super::tests::{Api, Fake, request};
 
-    /// Asks an API whose singletons are all held by "a", but for one.
+    /// Calls an API on which "a" holds all singletons but one.
     async fn ask(method: &str, path: &str, body: Value) -> (u16, Value) {
         let path = format!("/api/v1/hubs/default/singletons/{path}");
         let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_holds_a_singleton_is_told_its_number_and_others_who_that_is() {
+    async fn holder_gets_the_fencing_token_and_others_get_the_holders_name() {
         let (status, held) = ask("POST", "cron", json!({ "holder": "a", "seconds": 9 })).await;
         assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(3)));
         let (status, problem) = ask("POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
@@ -159,13 +159,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_whole_number_may_be_written_with_a_point() {
+    async fn integer_may_have_a_decimal_point() {
         assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
         assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
     }
 
     #[tokio::test]
-    async fn nobody_holds_a_singleton_without_a_name_or_for_ever() {
+    async fn hold_requires_a_holder_name_and_a_bounded_duration() {
         for wrong in [json!({ "holder": "", "seconds": 9 }), json!({ "holder": "a", "seconds": 0 })] {
             assert_eq!(ask("POST", "cron", wrong).await.0, 422);
         }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_instance_waits_for_is_a_sentence() {
+    fn waiting_reason_is_a_sentence() {
         assert_eq!(
             tasks(&OpenTasks { activities: 1, timers: 2, ..OpenTasks::default() }),
             "1 activity, 2 timers"
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_nobody_takes_or_keeps_is_told_with_a_code() {
+    fn unclaimed_or_abandoned_work_is_reported_with_a_code() {
         let after = Duration::from_millis(1_500);
         let told = |stage, given_back| worker(&standing(stage, given_back));
         let (detail, code) = told(Stage::NoWorker, 0);

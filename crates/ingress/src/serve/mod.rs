@@ -33,21 +33,21 @@ use crate::membership::Membership;
 /// Why a server did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An address cannot be listened on.
+    /// An address could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
     /// The node did not come up.
     #[error(transparent)]
     Node(#[from] StartError),
-    /// It is part of a cluster, and cannot be.
+    /// The node could not take up its cluster membership.
     #[error(transparent)]
     Cluster(#[from] Refusal),
-    /// It cannot show a certificate.
+    /// The TLS certificate is unusable.
     #[error(transparent)]
     Tls(Refusal),
 }
 
-/// A server that takes calls.
+/// A running node with its listeners.
 #[derive(Debug)]
 pub struct Server {
     pub(crate) node: Arc<Node>,
@@ -56,24 +56,24 @@ pub struct Server {
     addresses: Addresses,
     phase: watch::Sender<Phase>,
     listeners: JoinSet<()>,
-    /// Where the node is one of a cluster.
+    /// Set if the node is a cluster member.
     membership: Option<Membership>,
     _calls: CallThreads,
 }
 
-/// How often it is said that the node is open to others.
+/// Interval between warnings that the node is exposed without authentication.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// How often it is said that a certificate ends soon.
+/// Interval between certificate expiry warnings.
 const ENDS_EVERY: Duration = Duration::from_secs(3_600);
 
-/// How often dispatch is told the time while something of it waits for a time.
+/// Interval between dispatch ticks while dispatch has a pending deadline.
 const DISPATCH_TICK: Duration = Duration::from_millis(100);
 
 impl Server {
-    /// Takes the addresses, brings up the node, then takes calls. Addresses come first, because a
-    /// server that nobody can reach should not touch data; HTTP answers from then on, so that
-    /// `/readyz` says "not yet" while the node waits for its bootstrap peers or replays.
+    /// Binds the addresses, starts the node, then serves calls. Binding comes first, because an unreachable server
+    /// should not touch data. HTTP is served from then on, so that `/readyz` reports "not ready" while the node waits
+    /// for its bootstrap peers or replays.
     pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
         let listening = Listening::open(&config).await?;
         let addresses = listening.addresses();
@@ -165,12 +165,12 @@ impl Server {
         &self.addresses.http
     }
 
-    /// Those of its addresses for gRPC and HTTP that ask for TLS and a proof.
+    /// The gRPC and HTTP addresses that require TLS and authentication.
     pub fn guarded(&self) -> &[SocketAddr] {
         &self.addresses.guarded
     }
 
-    /// Where other nodes of its cluster come in, if it has one.
+    /// The address of the peer listener, if the node is a cluster member.
     pub fn peers(&self) -> Option<SocketAddr> {
         self.membership.as_ref().and_then(Membership::listens)
     }
@@ -186,16 +186,15 @@ impl Server {
         std::future::pending().await
     }
 
-    /// How long [`Self::stop`] is worth waiting for: it has no end while the disk does not answer. Twice the time to
-    /// drain, for work and for connections, and some steps of a disk that nearly stalls.
+    /// A timeout for [`Self::stop`], which blocks while the disk hangs. It allows two drain timeouts, for work and for
+    /// connections, plus several operations on a nearly stalled disk.
     pub fn stops_within(&self) -> Duration {
         let config = self.node.config();
         // Hosted services get one more.
         (2 + u32::from(config.hosting.enabled)) * config.node.drain_timeout + 6 * config.storage.stall_after
     }
 
-    /// Drains and stops: workers are sent away, what is in flight is answered, everything
-    /// acknowledged is on disk.
+    /// Disconnects workers, finishes calls in flight and stops. All acknowledged writes are on disk.
     pub async fn stop(mut self) -> Result<(), storage::Error> {
         self.agent.shut_down().await;
         self.api.drain();
@@ -232,10 +231,10 @@ fn service_endpoints(addresses: &Addresses) -> Endpoints {
     Endpoints { grpc: addresses.grpc.first().map(endpoint), http: addresses.http.first().map(endpoint) }
 }
 
-/// How often the files of the certificate are looked at.
+/// Interval for checking the certificate files.
 const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
-/// The doors of all listeners; `None`: nobody has to prove anything.
+/// The authenticators of all listeners; `None` if no authentication is required.
 struct Authenticators {
     guarded: Option<[Arc<Authenticator>; 2]>,
 }
@@ -271,7 +270,7 @@ impl Authenticators {
         porter.map_or(ListenerAuth::Open, |porter| ListenerAuth::Proof(Arc::clone(porter)))
     }
 
-    /// Keeps certificates and credentials as they are elsewhere, where anybody asks for them.
+    /// Keeps certificates and credentials up to date, if any listener uses them.
     fn watch(self, node: &Arc<Node>, tasks: &mut JoinSet<()>, phase: &watch::Sender<Phase>) {
         let Some([porter, _]) = self.guarded else { return };
         let certificates = Arc::clone(&porter.certificates);
@@ -298,8 +297,8 @@ impl Authenticators {
 #[derive(Debug)]
 struct Listener {
     socket: TcpListener,
-    /// Whether it asks for TLS and a proof. Its address does not tell: an open one may differ only by a port that the
-    /// system chose.
+    /// Whether it requires TLS and authentication. The address is no guide: an open listener may differ only in an
+    /// OS-assigned port.
     is_guarded: bool,
 }
 
@@ -342,7 +341,7 @@ impl Listening {
         Ok(listening)
     }
 
-    /// The addresses as they are, where the settings asked for any free port.
+    /// The bound addresses, including OS-assigned ports.
     fn addresses(&self) -> Addresses {
         let of = |listeners: &[Listener]| listeners.iter().filter_map(Listener::address).collect();
         Addresses { grpc: of(&self.grpc), http: of(&self.http), guarded: self.guarded() }
@@ -354,7 +353,7 @@ impl Listening {
     }
 }
 
-/// A caller that has begun a call sends its message at once; one whose line is slow sends some of it.
+/// Idle timeout for a request message. Clients send it immediately, and even a slow link delivers part of it.
 const MESSAGE_WAIT: Duration = Duration::from_secs(30);
 /// Matches the node's limit on bytes in flight to partitions.
 const ARRIVING_BYTES_MAX: usize = 256 << 20;
@@ -397,7 +396,7 @@ fn warn_ends(node: &Node) {
     }
 }
 
-/// Says something now and then until `stop`.
+/// Calls `say` periodically until `stop`.
 async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl FnMut()) {
     let mut interval = tokio::time::interval(every);
     let mut stop = std::pin::pin!(stop);
@@ -412,11 +411,11 @@ async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl F
 
 /// Returns once the server is at `phase` or beyond.
 async fn reached(mut phases: watch::Receiver<Phase>, phase: Phase) {
-    // A sender that is gone means that the server is.
+    // The sender is dropped only with the server.
     drop(phases.wait_for(|now| *now >= phase).await.map(drop));
 }
 
-/// Tells dispatch the time where an item waits for one: a redelivery after a pause, a slow turn.
+/// Ticks dispatch while an item has a deadline, such as a redelivery backoff or a slow turn.
 async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
     let ticking = async {
         let alarm = node.gateway().alarm();

@@ -1,4 +1,4 @@
-//! A whole server on a simulated disk: what its metrics say after work of every kind.
+//! Tests a full server on a simulated disk, including its metrics after every kind of work.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ use tonic::transport::Channel;
 
 use super::*;
 
-/// How long anything may take.
+/// Timeout for every step.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Metrics that one healthy run does not move, and why that is right.
+/// Metrics that a healthy run does not change, each with the reason.
 const UNMOVED: &[(&str, &str)] = &[
     ("outlast_build_info", "says what runs, and that does not change"),
     ("outlast_up_since_timestamp_seconds", "set once, at the start"),
@@ -114,7 +114,7 @@ async fn start_on(disk: platform::fault::SimDisk, more: &[(&str, &str)]) -> Serv
     Server::start(config, platform).await.expect("the server starts")
 }
 
-/// Every sample of `/metrics`, by name without labels; the sum over labels.
+/// The samples of `/metrics` by name, summed over labels.
 async fn scrape(server: &Server) -> BTreeMap<String, f64> {
     let mut stream = tokio::net::TcpStream::connect(server.http()[0]).await.expect("a connection");
     let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
@@ -130,7 +130,7 @@ async fn scrape(server: &Server) -> BTreeMap<String, f64> {
     samples
 }
 
-/// A client and a worker that answers by hand.
+/// A client and a scripted worker.
 struct Bench {
     client: TaskHubSidecarServiceClient<Channel>,
     items: Streaming<proto::WorkItem>,
@@ -183,7 +183,7 @@ impl Bench {
         self.client.complete_activity_task(response).await.expect("accepted");
     }
 
-    /// An entity is signalled, and its batch done.
+    /// Signals an entity and completes its batch.
     async fn one_operation(&mut self) {
         let signal = proto::SignalEntityRequest {
             instance_id: "@counter@a".into(),
@@ -203,8 +203,8 @@ impl Bench {
         self.client.complete_entity_task(done).await.expect("accepted");
     }
 
-    /// Answers everything until the instance has ended. The order asks for a good and a bad
-    /// activity, a timer and a child, and ends when the child's end is there.
+    /// Answers work items until the instance finishes. It schedules a succeeding and a failing activity, a timer and a
+    /// child, and completes after the child.
     async fn work_until_ended(&mut self, id: &str, child: &str) {
         let mut begun = false;
         loop {
@@ -238,7 +238,7 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_orchestration_that_no_worker_survives_is_held_and_listed_until_it_is_resumed() {
+async fn orchestration_that_crashes_every_worker_is_stuck_and_listed_until_resumed() {
     const INSTANCES: &str = "/api/v1/hubs/default/instances";
     let server = start_on(platform::fault::SimDisk::new(1), &[("work.redeliveries_max", "1")]).await;
     let http = crate::suites::Client(server.http()[0]);
@@ -269,7 +269,7 @@ async fn an_orchestration_that_no_worker_survives_is_held_and_listed_until_it_is
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stuck_entity_is_told_of_by_status_and_metrics_until_it_is_resumed() {
+async fn stuck_entity_is_reported_in_status_and_metrics_until_resumed() {
     let server = start_on(platform::fault::SimDisk::new(1), &[("work.redeliveries_max", "1")]).await;
     let http = crate::suites::Client(server.http()[0]);
     let told = async || {
@@ -323,20 +323,20 @@ fn ended(status: Shown) -> Asked {
     })
 }
 
-/// An id in another partition than `id`, of two.
+/// An id in the other of two partitions from `id`.
 fn elsewhere(id: &str) -> String {
     let partition = |id: &str| InstanceId::parse(id).expect("an id").partition(2);
     let ids = (0..).map(|number| format!("child-{number}"));
     ids.into_iter().find(|other| partition(other) != partition(id)).expect("one in two is")
 }
 
-/// Leaves a worker behind that has one turn in hand, with another one waiting.
+/// Returns a worker with one turn in flight and another queued.
 async fn work_of_every_kind(server: &Server) -> Bench {
     let mut bench = Bench::connect(server).await;
     let child = elsewhere("order");
     bench.start("order", "x".repeat(1 << 20)).await;
     bench.work_until_ended("order", &child).await;
-    // A worker that goes away has its turn given to another.
+    // A disconnected worker's turn is redelivered.
     bench.start("left", "x".repeat(1 << 20)).await;
     let (_, late) = bench.next().await;
     drop(bench);
@@ -367,7 +367,7 @@ async fn work_of_every_kind(server: &Server) -> Bench {
     bench
 }
 
-/// Goes up and down again: it may be back where it was whenever it is asked. `log_writer` tests it.
+/// A gauge that may be back at its initial value whenever it is read. `log_writer` tests it.
 const RETURNS: &str = "outlast_log_segments";
 
 /// A sample, or a histogram's number of samples.
@@ -377,7 +377,7 @@ fn value(samples: &BTreeMap<String, f64>, name: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_metric_moves_in_a_run_or_has_a_reason_not_to() {
+async fn every_metric_changes_in_a_run_or_is_exempt() {
     let server = start().await;
     let before = scrape(&server).await;
     let _bench = work_of_every_kind(&server).await;
@@ -397,12 +397,12 @@ async fn every_metric_moves_in_a_run_or_has_a_reason_not_to() {
 }
 
 #[tokio::test]
-async fn an_open_node_is_warned_of_again_and_again_until_it_stops() {
+async fn open_node_warning_repeats_until_shutdown() {
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let (said, mut heard) = tokio::sync::mpsc::channel(1);
     let stopped = async { drop(stopped.await) };
     let repeating = tokio::spawn(repeat(Duration::from_millis(1), stopped, move || {
-        // Whoever listens has stopped listening at the end of the test.
+        // The receiver is dropped at the end of the test.
         let _gone = said.try_send(());
     }));
     for _ in 0..3 {
@@ -413,7 +413,7 @@ async fn an_open_node_is_warned_of_again_and_again_until_it_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_a_cluster_with_nothing_to_finish_does_not_wait_until_its_time_is_over() {
+async fn idle_cluster_node_stops_before_the_drain_timeout() {
     let disk = platform::fault::SimDisk::new(1);
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());
     let clock = platform::real::RealClock::new();
@@ -427,7 +427,7 @@ async fn a_node_of_a_cluster_with_nothing_to_finish_does_not_wait_until_its_time
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_that_ends() {
+async fn expired_node_certificate_is_renewed_at_startup_and_its_expiry_reported() {
     let disk = platform::fault::SimDisk::new(1);
     let files = Files::new(Arc::new(disk.clone()), "/data".as_ref());
     let (now, year) = (platform::real::RealClock::new().wall(), Duration::from_secs(365 * 86_400));
@@ -435,7 +435,7 @@ async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_
     bootstrap::found(&files, "a", "a.example:4003", now - year * 11, &entropy).expect("a new cluster");
     let server = start_on(disk, &[("peers.listen", "127.0.0.1:0")]).await;
     let said = async {
-        // The authority's was good for twenty years, the node's is good for ten from now on.
+        // The CA was issued for twenty years, and the node's certificate is valid for ten from now.
         let both = (Duration::from_secs(now.as_secs()) * 2 + year * 19).as_secs_f64();
         while value(&scrape(&server).await, "outlast_certificate_ends_timestamp_seconds") < both {}
     };
@@ -445,7 +445,7 @@ async fn a_node_whose_certificate_has_ended_starts_with_a_new_one_and_says_when_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_a_bug_has_ended_is_told_of_and_the_server_stops_in_order() {
+async fn task_panic_is_reported_and_the_server_stops_gracefully() {
     let mut server = start().await;
     server.listeners.spawn(async {});
     server.listeners.spawn(async { panic!("a bug") });
@@ -455,7 +455,7 @@ async fn a_task_that_a_bug_has_ended_is_told_of_and_the_server_stops_in_order() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partition_that_cannot_read_its_log_stops_alone() {
+async fn unreadable_log_entry_stops_only_its_partition() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     let hub = server.node().hub("default").await.expect("it is open");
@@ -464,7 +464,7 @@ async fn a_partition_that_cannot_read_its_log_stops_alone() {
         ids.into_iter().find(|id| id.partition(hub.partitions()).0 == partition).expect("there are many")
     };
     let (lost, other) = (in_partition(0), in_partition(1));
-    // Nested deeper than anybody reads; no worker's answer is let in like that.
+    // Nested beyond the decoder's limit. Validation keeps worker responses below it.
     let deep = (0..120).fold(FailureDetails::default(), |inner, _| FailureDetails {
         inner_failure: Some(Box::new(inner)),
         ..FailureDetails::default()
@@ -519,7 +519,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
     for number in 0..30 {
         end_and_purge(&server, number).await;
     }
-    // All of it is in the tables then.
+    // Stopping writes everything to the tables.
     server.stop().await.expect("it stops");
     let server = start_on(disk.clone(), &[]).await;
     disk.set_capacity(Some(1 << 30));
@@ -538,7 +538,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_table_file_closes_its_partition_alone() {
+async fn corrupt_table_file_closes_only_its_partition() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     let hub = server.node().hub("default").await.expect("it is open");
@@ -573,7 +573,7 @@ async fn a_damaged_table_file_closes_its_partition_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_purge_by_filter_that_meets_a_damaged_partition_has_its_end_in_the_audit_log() {
+async fn filtered_purge_that_hits_a_corrupt_partition_audits_its_failure() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     let hub = server.node().hub("default").await.expect("it is open").id();
@@ -593,13 +593,13 @@ async fn a_purge_by_filter_that_meets_a_damaged_partition_has_its_end_in_the_aud
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_whose_deletion_has_met_a_full_disk_is_closed_when_there_is_room() {
+async fn hub_deleted_on_a_full_disk_is_closed_once_space_is_free() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     let node = server.node();
     node.hub("default").await.expect("it is open");
     disk.set_capacity(Some(0));
-    // Past what admits clients' calls, until the log itself has no more room.
+    // Bypass admission control and write until the WAL itself is out of space.
     let hub = node.hub("default").await.expect("it is open");
     let id = InstanceId::parse("nobody").expect("an id");
     let filler =

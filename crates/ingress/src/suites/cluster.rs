@@ -1,6 +1,4 @@
-//! What a node tells of itself and of its hubs where it lacks the seeds, or some partitions.
-//!
-//! Not here: how it comes to that (`server::node::cluster`).
+//! Tests what a node reports about itself and its hubs when seed nodes or partitions are unreachable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +15,7 @@ use server::testing::cluster::{Member, Net, PATIENCE, begin, instance, start, th
 
 use crate::http::{Addresses, Backend as _, Filter, NodeApi};
 
-/// What is told of it.
+/// The member's HTTP backend.
 fn api(member: &Member) -> NodeApi {
     let (config, platform) = (member.node.config().clone(), member.node.platform().clone());
     let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
@@ -26,7 +24,7 @@ fn api(member: &Member) -> NodeApi {
     api
 }
 
-/// Waits until its status says that it is ready, or that it is not and why.
+/// Waits until its status reports ready, or not ready with a reason.
 async fn says_ready(member: &Member, ready: bool) {
     let api = api(member);
     let said = async {
@@ -43,10 +41,10 @@ async fn says_ready(member: &Member, ready: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_hears_too_few_seeds_serves_nobody_until_it_hears_them_again() {
+async fn node_stops_serving_until_it_regains_a_seed_node_quorum() {
     let net = Net::with_leases(Duration::from_secs(1));
     let mut members = three(&net).await;
-    // Its partition is on one node, whose group needs nobody else.
+    // The partition has a single replica, so its Raft group needs no other node.
     let wanted = ReplicasWanted { target: Some(1), ..ReplicasWanted::default() };
     let hub = members[0].node.create_hub_with("lonely", (1, Mode::Conservative), wanted, "ann").await;
     let id = hub.expect("it is created").id();
@@ -61,7 +59,7 @@ async fn a_node_that_hears_too_few_seeds_serves_nobody_until_it_hears_them_again
         disks.push((member.id.0, member.end(&net).await));
     }
     says_ready(&alone, false).await;
-    // Whoever asks now is held until somebody leads again.
+    // A request now waits until there is a leader again.
     let waiting = Arc::clone(&hub);
     let asked = tokio::spawn(async move { begin(&waiting, "order-2").await });
     says_ready(&alone, false).await;
@@ -79,7 +77,7 @@ async fn a_node_that_hears_too_few_seeds_serves_nobody_until_it_hears_them_again
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_has_is_listed_and_what_it_lacks_is_named() {
+async fn list_returns_local_data_and_names_missing_partitions() {
     let net = Net::new();
     let members = three(&net).await;
     let node = &members[0].node;

@@ -1,7 +1,6 @@
-//! Lifecycle events of a whole server, as a receiver gets them: real partitions and listeners, a
-//! simulated disk.
+//! Tests lifecycle event delivery, with real partitions and listeners on a simulated disk.
 //!
-//! Not here: single steps (`courier`). A test waits for what the receiver has, never for time.
+//! Tests wait for received events and never sleep.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,7 +28,7 @@ const INSTANCES: &str = "/api/v1/hubs/orders/instances";
 const EVENTS: &str = "/api/v1/hubs/orders/events";
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Takes posts; answers first what it was told to, then 200.
+/// A webhook receiver that returns the scripted statuses, then 200.
 #[derive(Clone)]
 struct Receiver {
     answers: Arc<Mutex<VecDeque<StatusCode>>>,
@@ -47,7 +46,7 @@ impl Receiver {
         (receiver, url)
     }
 
-    /// What came, once there are so many.
+    /// Waits for `count` events and returns those received.
     async fn took(&self, count: usize) -> Vec<Value> {
         let mut taken = self.taken.subscribe();
         let there = taken.wait_for(|taken| taken.len() >= count);
@@ -88,7 +87,7 @@ async fn start(disk: &SimDisk, settings: &[(&'static str, &str)]) -> (Server, Cl
     (server, client)
 }
 
-/// Waits until the subscriptions are as wanted.
+/// Waits until the subscriptions satisfy `wanted`.
 async fn until(client: &Client, wanted: impl Fn(&Value) -> bool) {
     let so = async {
         while !wanted(&client.get(&format!("{EVENTS}/subscriptions")).await.1["subscriptions"]) {
@@ -107,13 +106,13 @@ async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
         ("events.mail.secret", SECRET),
     ];
     let (server, client) = start(disk, &mail).await;
-    // A subscription that is new to an old feed begins a moment later.
+    // A subscription added to an existing feed starts slightly later.
     until(&client, |all| all[0]["name"] == "mail").await;
     (server, client)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_start_that_creates_its_hub_is_told() {
+async fn start_that_creates_its_hub_publishes_an_event() {
     let (receiver, url) = Receiver::start(&[]).await;
     let settings = [
         ("hubs.create_on_use", "true"),
@@ -220,7 +219,7 @@ async fn every_event_arrives_in_order_although_the_receiver_fails_and_the_server
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_receiver_refuses_is_kept_and_sent_again_when_somebody_asks() {
+async fn rejected_events_become_dead_letters_that_can_be_resent() {
     let disk = SimDisk::new(2);
     let (receiver, url) = Receiver::start(&[StatusCode::BAD_REQUEST]).await;
     let (server, client) = server(&disk, &url, "event-grid").await;
@@ -252,7 +251,7 @@ async fn what_a_receiver_refuses_is_kept_and_sent_again_when_somebody_asks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_that_was_refused_is_sent_again_however_much_it_is() {
+async fn resend_covers_any_number_of_dead_letters() {
     const MANY: usize = 600;
     let (receiver, url) = Receiver::start(&[StatusCode::BAD_REQUEST; MANY]).await;
     let (server, client) = server(&one_partition().await, &url, "cloudevents").await;
@@ -288,7 +287,7 @@ async fn a_node_that_does_not_know_a_subscription_keeps_its_events_until_it_is_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lower_bound_cuts_nothing_that_waits_and_what_a_bound_has_cut_is_counted() {
+async fn lowering_the_limit_drops_no_pending_event_and_dropped_events_are_counted() {
     for (keep, missed) in [("1000", 0), ("100", 64)] {
         let (disk, (receiver, url)) = (one_partition().await, Receiver::start(&[]).await);
         let mail = |keep, hub| {
@@ -302,7 +301,7 @@ async fn a_lower_bound_cuts_nothing_that_waits_and_what_a_bound_has_cut_is_count
         let (server, client) = start(&disk, &mail(keep, "orders")).await;
         until(&client, |all| all[0]["name"] == "mail").await;
         server.stop().await.expect("it stops");
-        // With a slip in the hub's name nothing is sent, and the subscription stays.
+        // With a typo in the hub name, nothing is sent and the subscription remains.
         let (server, client) = start(&disk, &mail("100", "ordres")).await;
         for _ in 0..200 {
             client.call("POST", INSTANCES, Some(json!({"name": "Order"}))).await;

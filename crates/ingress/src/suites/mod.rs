@@ -1,6 +1,4 @@
-//! Tests of a whole server through its listeners, and the client that they share.
-//!
-//! Not here: the server, which each test starts as it needs it.
+//! Tests of a full server through its listeners, and the client that they share.
 
 mod access_page;
 mod cluster;
@@ -14,7 +12,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Calls a server's HTTP, one connection a call.
+/// An HTTP client that opens one connection per request.
 pub(crate) struct Client(pub(crate) SocketAddr);
 
 impl Client {

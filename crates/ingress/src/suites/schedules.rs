@@ -1,6 +1,5 @@
-//! Schedules of a whole server: real partitions, listeners and clocks, a simulated disk.
-//!
-//! Not here: which ticks there are (`cron`, `plan`). A test waits for instances, never for time.
+//! Tests schedules with real partitions, listeners and clocks on a simulated disk. Tests wait for instances and never
+//! sleep.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +40,7 @@ async fn server_with(disk: &SimDisk, clock: Arc<Ahead>) -> (Server, Client) {
     (server, client)
 }
 
-/// The runs of a schedule, once there are so many.
+/// Waits until a schedule has `count` runs, and returns them.
 async fn runs(client: &Client, name: &str, count: usize) -> Vec<String> {
     let listing = async {
         loop {
@@ -76,7 +75,7 @@ async fn each_tick_is_run_once_across_a_restart() {
     let before = runs(&client, "beat", 2).await;
     first.stop().await.expect("it stops");
     let (second, client) = server(&disk).await;
-    // Runs that begin together arrive in whatever order, each in its own partition.
+    // Runs that start together appear in any order, because each has its own partition.
     let whole = async {
         loop {
             let ids = runs(&client, "beat", before.len() + 2).await;
@@ -93,11 +92,11 @@ async fn each_tick_is_run_once_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn schedules_that_wait_for_their_last_run_hold_up_no_other() {
+async fn schedules_waiting_for_their_previous_run_do_not_block_others() {
     let (server, client) = server(&SimDisk::new(1)).await;
     let body =
         |overlap| json!({"orchestration": "Tick", "every": "1s", "catch_up": "all", "overlap": overlap});
-    // More than are looked at together, in each of two partitions; no worker ends their first runs.
+    // More than one scan covers, in each of two partitions. No worker completes their first runs.
     for number in 0..200 {
         let (status, _) =
             client.call("POST", &format!("{SCHEDULES}/held-{number}"), Some(body("wait"))).await;
@@ -113,7 +112,7 @@ async fn schedules_that_wait_for_their_last_run_hold_up_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ticks_go_on_after_the_clock_of_a_lone_node_has_jumped_forward() {
+async fn ticks_continue_after_a_single_nodes_clock_jumps_forward() {
     let clock = Ahead::new();
     let (server, client) = server_with(&SimDisk::new(1), Arc::clone(&clock)).await;
     let beat = format!("{SCHEDULES}/beat");
@@ -128,7 +127,7 @@ async fn ticks_go_on_after_the_clock_of_a_lone_node_has_jumped_forward() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_by_hand_does_not_hide_that_of_a_tick() {
+async fn manual_run_does_not_hide_a_scheduled_run() {
     let (server, client) = server(&SimDisk::new(1)).await;
     let beat = format!("{SCHEDULES}/beat");
     client.call("POST", &beat, Some(json!({"orchestration": "Tick", "every": "1s"}))).await;
@@ -174,7 +173,7 @@ async fn a_schedule_is_paused_triggered_changed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn schedules_rest_with_a_deleted_hub_and_go_with_a_removed_one() {
+async fn schedules_pause_with_a_deleted_hub_and_vanish_with_a_removed_one() {
     let disk = SimDisk::new(4);
     let (server, client) = server(&disk).await;
     let beat = json!({"orchestration": "Tick", "every": "1s", "catch_up": "all", "overlap": "allow"});
@@ -194,7 +193,7 @@ async fn schedules_rest_with_a_deleted_hub_and_go_with_a_removed_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_that_cannot_be_is_refused() {
+async fn invalid_schedule_is_rejected() {
     let disk = SimDisk::new(3);
     let (server, client) = server(&disk).await;
     let long = format!("{} * * * *", "0,".repeat(128) + "0");

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_not_shown_and_what_cannot_be_one_is_refused() {
+    fn token_is_redacted_and_an_invalid_one_is_rejected() {
         let access = Access::token("olt_secret\n").unwrap();
         assert!(!format!("{access:?} {:?}", access.proof).contains("secret"));
         assert!(Access::token("a\nb").is_err());

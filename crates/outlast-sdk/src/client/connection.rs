@@ -22,7 +22,7 @@ use tokio::time::{Instant, Sleep};
 
 /// Keepalive interval and timeout.
 const KEEPALIVE: Duration = Duration::from_secs(20);
-/// Flow control: what a worker may be sent before it has read.
+/// Flow control window: the unread bytes that a worker can be sent.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const SEND_BUFFER_BYTES: usize = 1 << 20;

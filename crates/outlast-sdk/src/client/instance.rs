@@ -1,6 +1,6 @@
 //! Status and metadata of an instance.
 //!
-//! Values are kept as the JSON text they are; `input`, `output` and `custom_status` read them as a type.
+//! Values are kept as JSON text. `input`, `output` and `custom_status` deserialize them.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

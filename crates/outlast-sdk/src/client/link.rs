@@ -22,7 +22,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) type Stub = TaskHubSidecarServiceClient<Transport>;
 
-/// A connection and what goes with each request on it.
+/// A connection and its per-request metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     pub(super) transport: Transport,
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_encrypted_on_a_network_unless_the_address_says_otherwise() {
+    fn remote_token_uses_tls_unless_the_address_has_an_http_scheme() {
         let access = Access::token("olt_secret").unwrap();
         for (address, is_encrypted) in [
             ("orders.example:4001", true),

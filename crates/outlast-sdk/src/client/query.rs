@@ -11,7 +11,7 @@ use super::instance::{Instance, Status};
 use crate::error::Error;
 use crate::time;
 
-/// How many instances a page asks for.
+/// Instances requested per page.
 const PAGE: i32 = 500;
 
 /// An instance filter. An instance must meet all of its conditions.

@@ -329,7 +329,7 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
 pub struct SingletonGuard {
     number: u64,
     right: Arc<Right>,
-    /// Closed once it is lost.
+    /// The lease expiry. Closed once the lease is lost.
     until: watch::Receiver<Instant>,
     keeping: JoinSet<()>,
 }
@@ -437,7 +437,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test]
-    async fn what_is_held_is_renewed_until_another_program_has_it() {
+    async fn singleton_is_renewed_until_another_process_holds_it() {
         let (hub, asked) = server(&[SEVEN, SEVEN, ("409 Conflict", "{}")]).await;
         let held = hub.hold("a b", SECOND).await.expect("an answer").expect("nobody has it");
         assert_eq!((held.number(), held.is_held()), (7, true));
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_renewed_in_time_is_lost() {
+    async fn singleton_is_lost_if_renewal_is_late() {
         let (hub, _) = server(&[SEVEN, ("503 Service Unavailable", "{}")]).await;
         let began = Instant::now();
         let held = hub.hold("a", SECOND).await.expect("an answer").expect("nobody has it");
@@ -456,24 +456,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_run_out_while_the_program_stood_still_is_not_held() {
+    async fn singleton_that_expired_during_a_process_pause_is_not_held() {
         let (hub, _) = server(&[SEVEN]).await;
         let held = hub.hold("a", 60 * SECOND).await.expect("an answer").expect("nobody has it");
         assert!(held.is_held());
         tokio::time::pause();
-        // The clock jumps, and no other task has its turn.
+        // Advance the clock without running other tasks.
         let _jumped = futures_util::FutureExt::now_or_never(tokio::time::advance(60 * SECOND));
         assert!(!held.is_held());
     }
 
     #[tokio::test]
-    async fn another_number_means_that_somebody_else_had_it_meanwhile() {
+    async fn changed_fencing_token_means_the_singleton_was_lost() {
         let (hub, _) = server(&[SEVEN, ("200 OK", r#"{"number":9}"#)]).await;
         hub.hold("a", SECOND).await.expect("an answer").expect("nobody has it").lost().await;
     }
 
     #[tokio::test]
-    async fn a_hub_is_brought_to_the_site_that_is_asked_or_it_is_said_why_not() {
+    async fn take_over_moves_the_hub_to_the_contacted_site_or_returns_the_reason() {
         let (hub, asked) =
             server(&[("200 OK", ""), ("400 Bad Request", r#"{"detail":"it took too long"}"#)]).await;
         let hub = hub.named("orders");
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_another_program_holds_is_not_held() {
+    async fn singleton_held_by_another_process_is_not_acquired() {
         let (hub, _) = server(&[("409 Conflict", "{}")]).await;
         assert!(hub.hold("a", SECOND).await.expect("an answer").is_none());
         let (hub, _) = server(&[("422 Unprocessable Entity", r#"{"detail":"no"}"#)]).await;

@@ -83,7 +83,7 @@ impl Transport {
         self.0.tls.is_some()
     }
 
-    /// Whether it leads to this machine without crossing a network.
+    /// Whether the address is loopback.
     pub(super) fn is_here(&self) -> bool {
         let host = self.0.authority.host().trim_matches(['[', ']']);
         host.eq_ignore_ascii_case("localhost")
@@ -152,7 +152,7 @@ impl Transport {
         }
     }
 
-    /// The same for a request of a generated stub, whose URI is only a path.
+    /// Like `send`, for a generated stub's request, whose URI is only a path.
     async fn forward(self, request: Request<Body>) -> Result<Response<ResponseBody>, Status> {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().cloned();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_go_on_beside_a_stream_whose_connection_takes_no_more() {
+    async fn calls_continue_while_a_stream_keeps_a_closing_connection_open() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let transport = Transport::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_history_that_stops_coming_is_given_up() {
+    async fn stalled_history_stream_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = crate::Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move { serve_one_call(listener.accept().await.unwrap().0).await });
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_without_a_port_has_that_of_its_scheme() {
+    fn port_defaults_to_that_of_the_scheme() {
         for (address, host) in [("https://a", "a:443"), ("http://a", "a:80"), ("https://a:4001", "a:4001")] {
             let transport = Transport::new(address).unwrap();
             assert_eq!(format!("{:?}", transport.0.host), format!("{:?}", Host::new(host)));

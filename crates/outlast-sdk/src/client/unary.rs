@@ -180,7 +180,7 @@ mod tests {
     use outlast_proto::durable_task::CreateInstanceResponse;
 
     #[test]
-    fn a_message_is_read_as_it_was_framed_and_nothing_else_is() {
+    fn framed_message_round_trips_and_malformed_frames_are_rejected() {
         let sent = CreateInstanceResponse { instance_id: "order-1".to_owned() };
         let bytes = framed(&sent);
         assert_eq!(message::<CreateInstanceResponse>(&bytes).expect("a message"), sent);

@@ -87,7 +87,7 @@ fn operation(event: pb::HistoryEvent) -> Option<Operation> {
     }
 }
 
-/// A batch for which this worker has no code.
+/// The response for an unregistered entity.
 pub(crate) fn unknown(name: &str) -> pb::EntityBatchResult {
     let message = format!("no entity '{name}' is registered with this worker");
     failed(Failure::new("EntityTaskNotFound", message))
@@ -103,7 +103,7 @@ const ANSWER_BYTES: usize = 4 << 20;
 
 /// Performs the batch on the state.
 pub(crate) async fn run<N: Entity>(batch: Batch, resources: Resources) -> pb::EntityBatchResult {
-    // Making, reading and writing the state is the user's code too.
+    // Creating, deserializing and serializing the state also run user code.
     Guarded(Box::pin(perform_all::<N>(batch, resources))).await.unwrap_or_else(failed)
 }
 

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_may_have_any_sign() {
+    fn key_may_contain_any_character() {
         let id = EntityId::parse("@Counter@a@b").unwrap();
         assert_eq!((id.name(), id.key(), id.to_string().as_str()), ("counter", "a@b", "@counter@a@b"));
         assert!(EntityId::parse("counter@a").is_none() && EntityId::parse("@counter").is_none());

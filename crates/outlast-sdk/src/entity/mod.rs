@@ -4,7 +4,7 @@
 //! - [`id`]: its name and key; [`context`]: what an operation can do besides changing the state;
 //! - [`batch`]: runs the operations that the server has for one entity.
 //!
-//! Not here: the callers, which are `orchestration::entities` and `client::entities`.
+//! Callers are in `orchestration::entities` and `client::entities`.
 
 pub(crate) mod batch;
 pub(crate) mod context;

@@ -105,7 +105,7 @@ impl<T, E> Call<T, E> {
             }
         });
         let (id, turn) = (self.task.id, self.task.turn.borrow());
-        // A call whose input cannot be written has failed already, and would again.
+        // A call with an unserializable input has already failed, and a retry would too.
         let attempts = turn.pending.get(&id).map(|action| Attempts {
             policy,
             action: action.clone(),
@@ -143,7 +143,7 @@ impl<T, E> Call<T, E> {
         self
     }
 
-    /// Changes the action before it is sent, for all attempts. There is none when the input could not be written.
+    /// Changes the unsent action for all attempts. There is no action if the input could not be serialized.
     #[track_caller]
     fn change(&mut self, change: impl FnOnce(&mut Action)) {
         let mut turn = self.task.turn.borrow_mut();
@@ -186,7 +186,7 @@ impl<T: DeserializeOwned, E: From<Failure>> Future for Call<T, E> {
 }
 
 impl Attempts {
-    /// Schedules the timer before the next attempt, if there is to be one.
+    /// Schedules the backoff timer, if there is another attempt.
     fn pause(&mut self, turn: &RefCell<Turn>, failure: &Failure) -> Option<i32> {
         let mut turn = turn.borrow_mut();
         let delay = self.policy.pause(self.number, failure)?;

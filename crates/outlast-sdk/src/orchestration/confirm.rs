@@ -52,7 +52,7 @@ pub(crate) fn compare(asked: Option<&Action>, id: i32, event: &Event, place: &st
     Err(difference(id, wanted, &format!("the code asked for {}{place}", asked_for(asked))))
 }
 
-/// The code came to its end before it asked for a step that history has.
+/// The failure for code that finished before requesting a recorded step.
 pub(super) fn ended_early(id: i32, next: &Event) -> Failure {
     let next = step_of_event(next).map_or_else(String::new, describe);
     let message =
@@ -60,7 +60,7 @@ pub(super) fn ended_early(id: i32, next: &Event) -> Failure {
     Failure::new(NON_DETERMINISM, message)
 }
 
-/// The number of the last step that history has; 0 if none.
+/// The id of the last recorded step; 0 if none.
 pub(super) fn last_step(history: &[pb::HistoryEvent]) -> i32 {
     let is_step = |event: &&pb::HistoryEvent| event.event_type.as_ref().and_then(step_of_event).is_some();
     history.iter().filter(is_step).map(|event| event.event_id).max().unwrap_or(0)

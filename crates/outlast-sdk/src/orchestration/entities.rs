@@ -1,6 +1,6 @@
 //! Entities from an orchestration: call, signal, lock.
 //!
-//! Not here: what an entity is (`crate::entity`) and which locks may be held (`section`).
+//! Entities are defined in `crate::entity`, and the locking rules in `section`.
 
 use std::future::Future;
 use std::panic::Location;
@@ -275,7 +275,7 @@ impl Future for Lock {
     type Output = Guard;
 
     fn poll(mut self: Pin<&mut Self>, poller: &mut Poller<'_>) -> Poll<Guard> {
-        // Granting has no other outcome; whatever else ends the wait ends the orchestration.
+        // A lock request can only be granted. Anything else that ends the wait also ends the orchestration.
         let _ = ready!(self.task.poll(poller));
         Poll::Ready(self.guard.take().expect("a lock is polled until it is ready and not again"))
     }

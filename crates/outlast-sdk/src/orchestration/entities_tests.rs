@@ -1,4 +1,4 @@
-//! Calls, signals and locks of entities, each test playing the server turn by turn.
+//! Tests entity calls, signals and locks against a scripted server.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ fn answered(request: &str, output: &str) -> pb::HistoryEvent {
 }
 
 #[test]
-fn locks_are_taken_in_order_and_released_when_the_guard_goes() {
+fn locks_are_taken_in_order_and_released_when_the_guard_is_dropped() {
     let (mut script, actions) = Script::start(async |ctx, _| {
         let _guard = ctx.lock(["b", "a", "b"].map(EntityId::of::<Account>)).await;
         assert_eq!(ctx.entity::<Account>("c").add(1).await.unwrap_err().kind, LOCK_RULES);
@@ -79,7 +79,7 @@ fn locks_are_taken_in_order_and_released_when_the_guard_goes() {
 }
 
 #[test]
-fn a_lock_that_nobody_waits_for_any_more_is_given_up_and_another_can_be_taken() {
+fn abandoned_lock_request_is_released_and_allows_another() {
     let (mut script, actions) = Script::start(async |ctx, _| {
         let lock = ctx.lock([EntityId::of::<Account>("a")]);
         assert!(ctx.timeout(Duration::from_secs(1), lock).await.is_err());
@@ -95,16 +95,16 @@ fn a_lock_that_nobody_waits_for_any_more_is_given_up_and_another_can_be_taken() 
         panic!("{actions:?}")
     };
     assert_eq!(unlock.critical_section_id, first.critical_section_id);
-    // The grant was on its way, or the server does not take back what it has not granted.
+    // The grant was in flight, or the server cannot cancel a pending request.
     let actions = script.turn(vec![granted(&first.critical_section_id)]);
     assert!(matches!(entity_messages(&actions)[..], [Message::EntityUnlockSent(_)]), "{actions:?}");
     assert!(script.turn(vec![granted(&second.critical_section_id)]).is_empty());
     assert_eq!(output(&script.turn(vec![raised("end", "null")])), "1");
 }
 
-/// Until its end was said at once, it was said when the lock was granted.
+/// Older histories record the release after the grant, not when the request was abandoned.
 #[test]
-fn histories_of_before_keep_the_end_of_a_given_up_lock_where_it_is() {
+fn older_histories_replay_the_release_of_an_abandoned_lock_in_place() {
     let code = async |ctx: Context, _| {
         let lock = ctx.lock([EntityId::of::<Account>("a")]);
         assert!(ctx.timeout(Duration::from_secs(1), lock).await.is_err());
@@ -140,7 +140,7 @@ fn histories_of_before_keep_the_end_of_a_given_up_lock_where_it_is() {
 }
 
 #[test]
-fn a_child_is_not_started_again_under_a_lock() {
+fn child_is_not_retried_under_a_lock() {
     let (mut script, actions) = Script::start(async |ctx, _| {
         let policy = Retry::new(3, Duration::from_secs(1));
         let child = ctx.sub_orchestration(Named::<u32, u32>::new("child"), 1).retry(policy);

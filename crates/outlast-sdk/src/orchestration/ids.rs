@@ -1,7 +1,7 @@
-//! Ids and numbers that look random and are the same in every replay.
+//! Pseudo-random ids and numbers that are stable across replays.
 //!
-//! They follow from the instance's id, the time of the turn and a counter, as in the protocol's other
-//! SDKs. The execution's id is not among them: a rewound instance has a new one and its old history.
+//! They derive from the instance id, the turn's time and a counter, as in other Durable Task SDKs. The execution id is
+//! excluded, because a rewind changes it but keeps the history.
 
 use super::turn::Turn;
 
@@ -27,7 +27,7 @@ pub(super) fn number(turn: &Turn) -> u64 {
     hash(turn, SEED_NUMBER)
 }
 
-/// FNV-1a over everything that tells this id from others.
+/// FNV-1a over the inputs that make this id unique.
 fn hash(turn: &Turn, seed: u64) -> u64 {
     let mut hash = seed;
     let numbers = [

@@ -159,7 +159,7 @@ impl<F: Future> Future for All<F> {
         let this = &mut *self;
         let replaced = this.bells.lock().whole.replace(poller.waker().clone());
         drop(replaced);
-        // In the order of the arguments, also those that are woken by one before them.
+        // Poll in argument order, including members woken by an earlier one.
         let mut from = 0;
         while let Some(number) = this.bells.next(from) {
             from = number + 1;
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_of_all_is_polled_when_it_is_woken_in_the_order_of_the_arguments() {
+    fn all_polls_woken_members_in_argument_order() {
         let polled = RefCell::new(Vec::new());
         let (mut givers, takers): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel()).unzip();
         let members = takers.into_iter().enumerate().map(|(number, mut taker)| {

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
     use prost_types::Timestamp;
 
-    /// A turn that begins at a second and has these events.
+    /// A turn with these events that starts at `second`.
     fn turn(second: i64, keep: Keep, events: Vec<pb::HistoryEvent>) -> pb::OrchestratorRequest {
         let started = pb::history_event::EventType::OrchestratorStarted(pb::OrchestratorStartedEvent {});
         let mut started = event(-1, started);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn code_goes_on_after_the_turn_that_it_saw_last_and_after_no_other() {
+    fn cached_execution_continues_only_from_its_last_turn() {
         let functions = functions(async |ctx, input| {
             let one: u32 = call(&ctx, "one", input).await?;
             let two: u32 = call(&ctx, "two", one).await?;
@@ -163,7 +163,7 @@ mod tests {
         let second = || turn(2, Keep::Since(at(1)), vec![completed(1, "10")]);
         let answer = run(second());
         assert_eq!((answer.actions.len(), answer.actions[0].id), (1, 2), "only what is new is asked for");
-        // The same turn is handed out again: the code is past it.
+        // The same turn is redelivered, but the cached execution is already past it.
         assert!(run(second()).requires_history);
         assert!(run(turn(3, Keep::Since(at(2)), vec![completed(2, "5")])).requires_history, "it was dropped");
         assert_eq!(run(turn(1, Keep::FromNow, vec![begun()])).actions.len(), 1);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn code_that_has_ended_is_not_kept_and_neither_is_that_which_waited_longest_of_too_many() {
+    fn finished_and_least_recently_used_executions_are_evicted() {
         let functions =
             functions(async |ctx, input| if input == 7 { call::<u32>(&ctx, "one", 1).await } else { Ok(1) });
         let mut code = KeptCode::new(&functions);

@@ -1,4 +1,4 @@
-//! Changing the code of orchestrations that are running.
+//! Versioning and patching of running orchestrations.
 //!
 //! An instance keeps the version it started with, and code can branch on it. Alternatively, a patch records a
 //! marker the first time new code runs, and histories without the marker take the old branch. The marker is
@@ -18,9 +18,9 @@ use super::confirm::last_step;
 use super::context::Context;
 use super::turn::Phase;
 
-/// What the name of a mark begins with.
+/// Prefix of a patch marker's name.
 const MARK: &str = "outlast.patch/";
-/// The same for the mark of a patch that is deprecated.
+/// Prefix of a deprecated patch's marker.
 const MARK_DEPRECATED: &str = "outlast.deprecated-patch/";
 
 /// The patches in the history, and the branches taken.
@@ -28,14 +28,14 @@ const MARK_DEPRECATED: &str = "outlast.deprecated-patch/";
 pub(crate) struct Patches {
     in_history: BTreeSet<String>,
     taken: BTreeMap<String, bool>,
-    /// The steps of what is committed that are marks of deprecated patches.
+    /// Ids of the committed steps that are markers of deprecated patches.
     pub(super) passed_over: BTreeSet<i32>,
-    /// The last step of what is committed.
+    /// Id of the last committed step.
     pub(super) last_step: i32,
 }
 
 impl Patches {
-    /// Reads the marks of what is committed.
+    /// Reads the markers in the committed history.
     pub(crate) fn of(history: &[pb::HistoryEvent]) -> Self {
         let mut patches = Self { last_step: last_step(history), ..Self::default() };
         for event in history {
@@ -51,7 +51,7 @@ impl Patches {
     }
 }
 
-/// Whether an event is a mark that has come back to its sender.
+/// Whether a received event is one of the instance's own markers.
 pub(crate) fn is_mark(name: &str) -> bool {
     name.starts_with(MARK) || name.starts_with(MARK_DEPRECATED)
 }
@@ -105,7 +105,7 @@ impl Context {
         if let Some(taken) = turn.patches.taken.get(id) {
             return *taken;
         }
-        // A turn that is run again after a rewind may have steps of the old way.
+        // A turn that is rerun after a rewind may have recorded steps of the old branch.
         let is_free = turn.phase != Phase::Replaying && turn.next_id() > turn.patches.last_step;
         let kind = if turn.patches.in_history.contains(id) { Some(MARK) } else { is_free.then_some(kind) };
         turn.patches.taken.insert(id.to_owned(), kind.is_some());
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_that_began_under_a_deprecated_patch_goes_on_with_the_code_before_and_after() {
+    fn instance_started_under_a_deprecated_patch_replays_on_older_and_newer_code() {
         let code = async |ctx: Context, is_new: fn(&Context) -> bool| {
             if is_new(&ctx) {
                 call::<u32>(&ctx, "check", 1).await?;

@@ -56,7 +56,7 @@ pub(crate) fn awaited_events(
     replay.turn.borrow().awaited_events()
 }
 
-/// Notes that the code wants to be polled.
+/// A waker that records that the code needs polling.
 struct Woken(AtomicBool);
 
 impl Wake for Woken {
@@ -79,7 +79,7 @@ enum Outcome {
     ContinuedAsNew(Next),
 }
 
-/// An execution, and its code as far as it has come.
+/// An execution and its running code.
 pub(super) struct Replay<'a> {
     functions: &'a BTreeMap<String, Function>,
     turn: Rc<RefCell<Turn>>,
@@ -88,7 +88,7 @@ pub(super) struct Replay<'a> {
     waker: Waker,
     outcome: Option<Outcome>,
     is_suspended: bool,
-    /// What arrived while suspended, on servers that show suspension to workers.
+    /// Events buffered during suspension, on servers that expose suspension to workers.
     held: Vec<pb::HistoryEvent>,
 }
 
@@ -136,7 +136,7 @@ impl<'a> Replay<'a> {
         (answer, goes_on)
     }
 
-    /// What the log lines of a turn carry. Code that was kept knows its name; other code is about to learn it.
+    /// The tracing span of a turn. Only a cached execution already has its name.
     fn span(&self, request: &pb::OrchestratorRequest) -> Span {
         let mut events = request.past_events.iter().chain(&request.new_events);
         let started = events.find_map(|event| match &event.event_type {
@@ -191,14 +191,14 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// The code has ended. History may go on, since a rewound instance can have better code than it began with,
-    /// but not with steps that the code did not ask for.
+    /// Handles an event after the code has finished. The history may continue, since the code can be fixed before a
+    /// rewind, but not with steps that the code did not request.
     fn see_after_the_end(&mut self, event: pb::HistoryEvent) {
         let Some(kind) = &event.event_type else { return };
         let confirmed = confirm(&mut self.turn.borrow_mut(), event.event_id, kind);
         match (confirmed, &self.outcome) {
             (Ok(()), _) => self.leave_to_the_next(event),
-            // A failure that history does not have is most useful as it is: it was raised by code that is new.
+            // An unrecorded failure comes from new code, and is more useful than a mismatch error.
             (Err(_), Some(Outcome::Failed(failure))) => {
                 self.outcome = Some(Outcome::Differed(failure.clone()))
             }
@@ -206,7 +206,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// An external event that the ended code has not seen goes along when the instance continues as new.
+    /// Buffers an external event that the finished code did not consume, for continue-as-new.
     fn leave_to_the_next(&mut self, event: pb::HistoryEvent) {
         if let Some(Event::EventRaised(raised)) = &event.event_type
             && !patches::is_mark(&raised.name)
@@ -349,7 +349,7 @@ impl<'a> Replay<'a> {
         Failure::new(FOREIGN_AWAIT, message)
     }
 
-    /// Polls the code as long as it wants to be polled.
+    /// Polls the code until it stops waking itself.
     fn poll(&mut self) {
         let Some(mut code) = self.code.take() else { return };
         let mut polls = 0;
@@ -387,7 +387,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Code that is pending while nothing of ours is awaited would never be woken again.
+    /// Code that is pending without awaiting a durable future would never be woken.
     fn check_awaits(&mut self) {
         if self.outcome.is_some() {
             return;
@@ -400,7 +400,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// What the code has asked for in this turn, or how it has ended.
+    /// The code's actions in this turn, or its completion.
     fn asked(&mut self) -> (Vec<pb::OrchestratorAction>, Option<String>) {
         let mut turn = self.turn.borrow_mut();
         turn.tag_calls();
@@ -430,9 +430,9 @@ impl Drop for Replay<'_> {
     }
 }
 
-/// Takes the last turn out of the past if it is to be run again.
+/// Removes the last turn from the past events if it must be rerun.
 ///
-/// That is so after a rewind: what the turn asked for is no longer in history, and the new turn has no event of its own.
+/// That happens after a rewind: the turn's actions are gone from the history, and the new turn has no events.
 fn taken_back(past: &mut Vec<pb::HistoryEvent>, new: &[pb::HistoryEvent]) -> Vec<pb::HistoryEvent> {
     let begins = |event: &pb::HistoryEvent| matches!(event.event_type, Some(Event::OrchestratorStarted(_)));
     let last = past.iter().rposition(begins).filter(|_| new.iter().all(begins));
@@ -441,7 +441,7 @@ fn taken_back(past: &mut Vec<pb::HistoryEvent>, new: &[pb::HistoryEvent]) -> Vec
 
 /// Events that a suspended orchestration does not see until it is resumed.
 ///
-/// Confirmations are no inputs: holding them would make the code's actions look new in every replay.
+/// Confirmations are not inputs: buffering them would make the code's actions look new in every replay.
 fn is_input(event: &pb::HistoryEvent) -> bool {
     matches!(
         event.event_type,

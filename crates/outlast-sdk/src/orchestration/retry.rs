@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_grow_up_to_the_longest() {
+    fn delays_grow_up_to_the_maximum() {
         let policy = Retry::new(9, Duration::from_secs(1)).delay_max(Duration::from_secs(5));
         let delays: Vec<u64> = (1..=5).map(|attempt| policy.delay_after(attempt).as_secs()).collect();
         assert_eq!(delays, [1, 2, 4, 5, 5]);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_is_not_worth_it_is_final() {
+    fn non_retryable_failure_is_final() {
         let policy = Retry::new(9, Duration::ZERO).only_if(|failure| failure.kind == "Busy");
         assert!(policy.pause(1, &Failure::new("Busy", "")).is_some());
         assert!(policy.pause(1, &Failure::new("Closed", "")).is_none());

@@ -1,7 +1,7 @@
-//! Orchestrations against histories: each test plays the server, turn by turn.
+//! A scripted server that tests drive turn by turn.
 //!
-//! The scripted server confirms every action in order, as real ones do, and is asked for nothing else. It has each turn
-//! run twice: over the whole history, and by code that was kept since the last turn. Both must ask for the same.
+//! Like a real server, it confirms every action in order. It runs each turn twice, by full replay and on the cached
+//! execution, and both must produce the same actions.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -91,13 +91,13 @@ impl Script {
         (script, actions)
     }
 
-    /// The worker has other code from now on.
+    /// Replaces the worker's code.
     pub(super) fn deploy(&mut self, functions: BTreeMap<String, Function>) {
         self.functions = Box::leak(Box::new(functions));
         self.kept = KeptCode::new(self.functions);
     }
 
-    /// A turn that another worker has had: its inputs, and the steps that it asked for.
+    /// Records a turn run by another worker, with its inputs and requested steps.
     pub(super) fn recorded(&mut self, inputs: Vec<pb::HistoryEvent>, steps: Vec<pb::HistoryEvent>) {
         let begun = self.begin_turn();
         self.past.push(begun);
@@ -111,7 +111,7 @@ impl Script {
         orchestrator
     }
 
-    /// Has the last turn run again: what it asked for, its end included, is history no more.
+    /// Removes the last turn's actions and completion from the history, so that the turn is rerun.
     pub(super) fn rewind(&mut self) {
         let kept = self.past.iter().rposition(|event| event.event_id < 0).map_or(0, |last| last + 1);
         self.past.truncate(kept);
@@ -135,7 +135,7 @@ impl Script {
         assert_eq!(response.completion_token, "token");
         let _silence = tracing::dispatcher::set_default(&tracing::Dispatch::none());
         let kept = self.kept.turn(short, None, "token".into());
-        // There is none after a deployment.
+        // Nothing is cached after a deployment.
         assert!(kept.requires_history || kept == response, "code that was kept wants {kept:?}");
         self.past.extend(new);
         self.past.extend(response.actions.iter().filter_map(confirmation));

@@ -14,25 +14,25 @@ use pb::send_entity_message_action::EntityMessageType as Message;
 use super::turn::{Phase, Turn};
 use crate::failure::{Failure, LOCK_RULES};
 
-/// A place in user code.
+/// A source location in user code.
 pub(super) type Place = &'static Location<'static>;
 
-/// The sections an execution has asked for and not left.
+/// The sections that an execution has requested and not yet left.
 #[derive(Debug, Default)]
 pub(crate) struct Sections {
-    /// By the section's id: which entities, from where in the code.
+    /// Entities and source location, by section id.
     asked: BTreeMap<String, (Vec<String>, Place)>,
     held: Option<String>,
     /// Abandoned requests whose release was sent.
     given_up: BTreeSet<String>,
     /// Abandoned requests whose release was not sent, because older histories record it only after the grant.
     abandoned: BTreeSet<String>,
-    /// Which steps of the past end a section, and which.
+    /// The section that each recorded release ends, by step id.
     ends: BTreeMap<i32, String>,
 }
 
 impl Sections {
-    /// Reads what is committed.
+    /// Reads the releases in the committed history.
     pub(super) fn of(history: &[pb::HistoryEvent]) -> Self {
         let ends = history.iter().filter_map(|event| match &event.event_type {
             Some(Event::EntityUnlockSent(sent)) => Some((event.event_id, sent.critical_section_id.clone())),
@@ -47,7 +47,7 @@ pub(super) fn message(message: Message) -> Action {
 }
 
 impl Turn {
-    /// Asks for locks on the entities, which are sorted and without repeats, and gives the task.
+    /// Requests locks on sorted, distinct entities, and returns the task id.
     pub(super) fn ask_for_section(&mut self, id: &str, entities: Vec<String>, place: Place) -> i32 {
         assert!(!entities.is_empty(), "a lock on no entity");
         for left in std::mem::take(&mut self.sections.abandoned) {
@@ -98,7 +98,7 @@ impl Turn {
         left.insert(id);
     }
 
-    /// Tells the server that a section is not waited for, except where history goes on without that.
+    /// Releases an abandoned request, unless the history continues without that release.
     fn say_over(&mut self, id: &str) -> bool {
         let next = self.next_id();
         let may =
@@ -127,7 +127,7 @@ impl Turn {
         }
     }
 
-    /// Why a sub-orchestration cannot be called now, if it cannot.
+    /// The failure for calling a sub-orchestration now, if that is not allowed.
     pub(super) fn refuse_in_section(&self) -> Option<Failure> {
         self.sections.held.as_ref()?;
         let message =
@@ -135,7 +135,7 @@ impl Turn {
         Some(Failure::new(LOCK_RULES, message))
     }
 
-    /// Schedules the next attempt of a call. That of a sub-orchestration is refused as a first one is, and is the last.
+    /// Schedules a retry. A sub-orchestration's retry obeys the same lock rules, and a refusal is final.
     pub(super) fn schedule_again(&mut self, action: Action, place: Place) -> i32 {
         let is_child = matches!(action, Action::CreateSubOrchestration(_));
         match self.refuse_in_section().filter(|_| is_child) {
@@ -144,11 +144,11 @@ impl Turn {
         }
     }
 
-    /// Why the entity cannot be called now, if it cannot.
+    /// The failure for calling the entity now, if that is not allowed.
     pub(super) fn refuse_call(&self, entity: &str) -> Option<Failure> {
         let Sections { asked, held, abandoned, given_up, .. } = &self.sections;
         let Some(held) = held else {
-            // The call would wait behind the lock, and the lock be held for the call.
+            // Deadlock: the call would queue behind the lock, which would be held until the call returns.
             let mut wanted =
                 asked.iter().filter(|(id, _)| !abandoned.contains(*id) && !given_up.contains(*id));
             let is_wanted = wanted.any(|(_, (entities, _))| entities.iter().any(|wanted| wanted == entity));

@@ -1,4 +1,4 @@
-//! What orchestration code may do, each test playing the server turn by turn.
+//! Tests the orchestration API against a scripted server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::event::Event as External;
 use crate::failure::{FOREIGN_AWAIT, Failure, NON_DETERMINISM, PANIC};
 
 #[test]
-fn calls_one_after_the_other_are_scheduled_one_by_one() {
+fn sequential_calls_are_scheduled_one_by_one() {
     let (mut script, actions) = Script::start(async |ctx, input| {
         let first: u32 = call(&ctx, "double", input).await?;
         let second: u32 = call(&ctx, "add", (first, 1)).await?;
@@ -33,7 +33,7 @@ fn calls_one_after_the_other_are_scheduled_one_by_one() {
 }
 
 #[test]
-fn calls_made_before_the_first_await_run_side_by_side() {
+fn calls_made_before_the_first_await_run_in_parallel() {
     let (mut script, actions) = Script::start(async |ctx, input| {
         let calls: Vec<_> = (0..input).map(|n| call::<u32>(&ctx, "part", n)).collect();
         all(calls).await.into_iter().sum::<Result<u32, Failure>>()
@@ -141,7 +141,7 @@ fn a_step_keeps_its_idempotency_key_where_a_patch_puts_another_before_it() {
 }
 
 #[test]
-fn attempts_keep_the_key_of_a_first_one_that_was_asked_for_before_keys_outlived_rewinds() {
+fn retries_keep_the_legacy_idempotency_key_of_their_first_attempt() {
     let charge = async |ctx: Context, _| {
         call::<u32>(&ctx, "charge", 1).retry(Retry::new(3, Duration::from_secs(2))).await
     };
@@ -159,7 +159,7 @@ fn attempts_keep_the_key_of_a_first_one_that_was_asked_for_before_keys_outlived_
 }
 
 #[test]
-fn what_is_said_of_a_call_holds_for_all_attempts_wherever_it_is_said() {
+fn call_options_apply_to_all_attempts_in_any_order() {
     let (mut script, _) = Script::start(async |ctx, _| {
         let policy = Retry::new(3, Duration::from_secs(2));
         let child =
@@ -181,7 +181,7 @@ fn what_is_said_of_a_call_holds_for_all_attempts_wherever_it_is_said() {
 }
 
 #[test]
-fn failure_that_cannot_be_retried_is_not() {
+fn non_retriable_failure_is_not_retried() {
     let (mut script, _) = Script::start(async |ctx, _| {
         call::<u32>(&ctx, "charge", 1).retry(Retry::new(3, Duration::from_secs(2))).await
     });
@@ -190,7 +190,7 @@ fn failure_that_cannot_be_retried_is_not() {
 }
 
 #[test]
-fn changed_code_is_told_the_first_step_that_differs() {
+fn non_determinism_error_names_the_first_differing_step() {
     let (mut script, _) = Script::start(async |ctx, _| call::<u32>(&ctx, "charge", 1).await);
     script.deploy(functions(async |ctx, _| {
         ctx.timer(Duration::from_secs(1)).await;
@@ -204,7 +204,7 @@ fn changed_code_is_told_the_first_step_that_differs() {
 }
 
 #[test]
-fn code_that_lost_a_step_is_told_so() {
+fn removed_step_is_reported() {
     let (mut script, _) = Script::start(async |ctx, _| {
         let (first, second) = (call::<u32>(&ctx, "a", 1), call::<u32>(&ctx, "b", &1));
         Ok((first.await?, second.await?))
@@ -218,7 +218,7 @@ fn code_that_lost_a_step_is_told_so() {
 }
 
 #[test]
-fn nothing_is_done_that_code_asks_for_which_did_not_make_the_history() {
+fn actions_of_code_that_mismatches_the_history_are_dropped() {
     let fan_out = async |ctx: Context, input| {
         let calls: Vec<_> = (0..input).map(|part| call::<u32>(&ctx, "square", part)).collect();
         all(calls).await.into_iter().sum::<Result<u32, Failure>>()
@@ -237,7 +237,7 @@ fn nothing_is_done_that_code_asks_for_which_did_not_make_the_history() {
 }
 
 #[test]
-fn code_that_ends_before_history_does_is_told_so() {
+fn code_finishing_before_its_history_is_reported() {
     let (mut script, _) = Script::start(async |ctx, _| call::<u32>(&ctx, "a", 1).await);
     script.deploy(functions(async |_, _| Ok(1)));
     let text = failure(&script.turn(vec![completed(1, "1")]));
@@ -245,7 +245,7 @@ fn code_that_ends_before_history_does_is_told_so() {
 }
 
 #[test]
-fn waiting_for_something_foreign_is_a_failure_that_says_so() {
+fn awaiting_a_non_durable_future_fails_with_an_explanation() {
     let (_, actions) = Script::start(async |_, _| {
         std::future::pending::<()>().await;
         Ok(())
@@ -299,7 +299,7 @@ fn time_and_ids_are_the_same_in_every_replay() {
 }
 
 #[test]
-fn continue_as_new_takes_events_along_and_not_timers() {
+fn continue_as_new_carries_over_events_but_not_timers() {
     let (mut script, _) = Script::start(async |ctx, input: u32| {
         let _late = ctx.timer(Duration::from_secs(60));
         ctx.wait_event::<()>("go").await?;
@@ -320,7 +320,7 @@ fn continue_as_new_takes_events_along_and_not_timers() {
 }
 
 #[test]
-fn events_that_came_with_the_last_one_go_along_too() {
+fn unconsumed_events_of_the_last_turn_carry_over() {
     let (mut script, _) = Script::start(async |ctx, input: u32| {
         let step: u32 = ctx.wait_event("go").await?;
         ctx.continue_as_new::<u32, Failure>(input + step).await
@@ -331,7 +331,7 @@ fn events_that_came_with_the_last_one_go_along_too() {
 }
 
 #[test]
-fn calls_nobody_waits_for_are_made_with_the_end() {
+fn unawaited_calls_are_sent_with_the_completion() {
     let (_, actions) = Script::start(async |ctx, _| {
         drop(call::<()>(&ctx, "audit", 1));
         drop(ctx.timer(Duration::from_secs(1)));
@@ -402,7 +402,7 @@ fn custom_status_and_sub_orchestration_reach_the_server() {
 }
 
 #[test]
-fn combinators_of_others_work_and_draw_no_lots() {
+fn third_party_combinators_work_deterministically() {
     let (mut script, actions) = Script::start(async |ctx, _| {
         let (a, b) = tokio::join!(call::<u32>(&ctx, "a", 1), call::<u32>(&ctx, "b", 2));
         let (slow, fast) = (call::<u32>(&ctx, "slow", 3), call::<u32>(&ctx, "fast", 4));
@@ -428,7 +428,7 @@ fn first_of_many_is_the_first_in_history() {
 }
 
 #[test]
-fn an_event_in_time_ends_a_timeout_and_so_does_the_time() {
+fn timeout_ends_with_the_event_or_on_expiry() {
     const PAID: External<u32> = External::new("paid");
     let code = async |ctx: Context, _| match ctx.timeout(Duration::from_secs(9), ctx.wait_event(PAID)).await {
         Ok(cents) => Ok(cents?),
@@ -441,7 +441,7 @@ fn an_event_in_time_ends_a_timeout_and_so_does_the_time() {
 }
 
 #[test]
-fn sleeping_in_the_runtime_is_a_failure_that_says_what_to_do() {
+fn tokio_sleep_fails_with_advice() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let _inside = runtime.enter();
     let (_, actions) = Script::start(async |ctx, _| {
@@ -458,7 +458,7 @@ fn sleeping_in_the_runtime_is_a_failure_that_says_what_to_do() {
 }
 
 #[test]
-fn a_place_in_the_code_is_named_when_code_and_history_differ() {
+fn non_determinism_error_names_the_source_location() {
     let (mut script, _) = Script::start(async |ctx, _| call::<u32>(&ctx, "a", 1).await);
     script.deploy(functions(async |ctx, _| call::<u32>(&ctx, "b", 1).await));
     let text = failure(&script.turn(vec![completed(1, "1")]));
@@ -466,7 +466,7 @@ fn a_place_in_the_code_is_named_when_code_and_history_differ() {
 }
 
 #[test]
-fn code_is_patched_where_history_has_not_gone_the_old_way() {
+fn patch_applies_unless_the_history_took_the_old_branch() {
     let old = async |ctx: Context, _| call::<u32>(&ctx, "charge", 1).await;
     let new = async |ctx: Context, _| {
         if ctx.patched("fraud") {
@@ -492,7 +492,7 @@ fn code_is_patched_where_history_has_not_gone_the_old_way() {
 }
 
 #[test]
-fn a_rewound_orchestration_whose_code_was_mended_comes_to_its_end() {
+fn rewound_orchestration_completes_with_fixed_code() {
     let (mut script, _) = Script::start(async |ctx, _| {
         let paid: u32 = call(&ctx, "charge", 1).await?;
         drop(call::<u32>(&ctx, "audit", paid));
@@ -510,7 +510,7 @@ fn a_rewound_orchestration_whose_code_was_mended_comes_to_its_end() {
 }
 
 #[test]
-fn mended_code_may_end_sooner_than_history_but_not_without_its_steps() {
+fn fixed_code_may_finish_early_but_not_skip_recorded_steps() {
     let both = async |ctx: Context, _| {
         let (a, b) = (call::<u32>(&ctx, "a", 1), call::<u32>(&ctx, "b", 1));
         let sum = a.await? + b.await?;
@@ -553,7 +553,7 @@ fn a_patch_that_was_first_met_in_the_failed_turn_is_taken_after_the_rewind() {
 }
 
 #[test]
-fn code_logs_nothing_while_it_replays_and_all_else() {
+fn logs_are_suppressed_only_during_replay() {
     use std::sync::atomic::{AtomicU32, Ordering};
     static LOGGED: AtomicU32 = AtomicU32::new(0);
     struct Count;
@@ -579,7 +579,7 @@ fn code_logs_nothing_while_it_replays_and_all_else() {
             tracing::info!("goes on");
             call::<u32>(&ctx, "b", 1).await
         };
-        // As in a worker that has just started, the first line is first met in a replay.
+        // As in a newly started worker, the first log line is first reached during a replay.
         let (mut script, _) = Script::start(async |ctx, _| call::<u32>(&ctx, "a", 1).await);
         script.deploy(functions(logs));
         script.turn(vec![completed(1, "1")]);

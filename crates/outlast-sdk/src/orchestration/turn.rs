@@ -21,13 +21,13 @@ use crate::failure::Failure;
 pub(crate) struct Identity {
     pub(crate) instance: String,
     pub(crate) execution: String,
-    /// When it began; `None` where the server does not say.
+    /// The start time; `None` if the server does not send it.
     pub(crate) begun: Option<Timestamp>,
     pub(crate) name: String,
     pub(crate) version: Option<String>,
     pub(crate) parent: Option<String>,
     pub(crate) tags: BTreeMap<String, String>,
-    /// The trace that it was started in, and that its calls are made in.
+    /// The trace context of its start, which its calls inherit.
     pub(crate) trace: Option<pb::TraceContext>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Next {
     pub(crate) version: Option<String>,
 }
 
-/// What has become of one scheduled task.
+/// The state of a scheduled task.
 #[derive(Debug)]
 pub(crate) enum Slot {
     /// The result has not arrived.
@@ -57,7 +57,7 @@ struct Arrived {
     event: pb::HistoryEvent,
 }
 
-/// How far the turn is.
+/// The phase of a turn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Replaying committed events.
@@ -78,9 +78,9 @@ pub(crate) struct Turn {
     pub(crate) pending: BTreeMap<i32, Action>,
     /// The task with id `n` is at `n - 1`. Invariant: one slot for each id given out.
     slots: Vec<Slot>,
-    /// Where in the code each task was asked for. Invariant: as many as slots.
+    /// The source location that scheduled each task. Invariant: one per slot.
     places: Vec<&'static Location<'static>>,
-    /// Which task waits for the answer to an entity, by the request's id.
+    /// Tasks that await an entity's response, by request id.
     requests: BTreeMap<String, i32>,
     /// Activities and sub-orchestrations whose result has not arrived.
     pub(super) open_calls: usize,
@@ -88,7 +88,7 @@ pub(crate) struct Turn {
     calls: BTreeMap<String, u32>,
     /// Activity calls that still lack [`TAG_BEGUN`], in order: the task's id and its count in `calls`.
     untagged: Vec<(i32, u32)>,
-    /// Tasks of a policy that were asked for without [`TAG_BEGUN`]: their next attempts are to have the same key.
+    /// Tasks with a retry policy that were scheduled without [`TAG_BEGUN`]. Their retries must keep the same key.
     pub(super) without_begun: BTreeSet<i32>,
     pub(crate) sections: Sections,
     pub(crate) patches: Patches,
@@ -100,7 +100,7 @@ pub(crate) struct Turn {
     /// How many ids `new_id` has given out.
     pub(crate) ids_made: u64,
     pub(crate) custom_status: Option<String>,
-    /// The next generation, once the code has asked for one.
+    /// Set once the code has requested continue-as-new.
     pub(crate) continue_as_new: Option<Next>,
 }
 
@@ -109,13 +109,13 @@ impl Turn {
         Self { identity, ..Self::default() }
     }
 
-    /// Adds an action and gives its id; the first is 1.
+    /// Adds an action and returns its id, starting at 1.
     #[track_caller]
     pub(crate) fn schedule(&mut self, action: Action) -> i32 {
         self.schedule_at(action, Location::caller())
     }
 
-    /// The same for an action that was asked for at another place of the code.
+    /// Like `schedule`, with an explicit source location.
     pub(crate) fn schedule_at(&mut self, action: Action, place: &'static Location<'static>) -> i32 {
         let id = self.add(Slot::Open(None), place);
         self.open_calls +=
@@ -136,8 +136,8 @@ impl Turn {
         self.untagged.push((id, count));
     }
 
-    /// Tags pending calls with what their idempotency key is made of. That is not the execution's id, which a rewind
-    /// changes, nor the step's number, which changes when a patch adds earlier steps.
+    /// Tags pending calls with the parts of their idempotency key. These exclude the execution id, which a rewind
+    /// changes, and the step number, which changes when a patch adds earlier steps.
     pub(super) fn tag_calls(&mut self) {
         let begun = self.identity.begun.map(|at| at.seconds * 1_000_000 + i64::from(at.nanos / 1_000));
         for (id, count) in self.untagged.drain(..) {
@@ -147,13 +147,13 @@ impl Turn {
         }
     }
 
-    /// A task that had its result before it was scheduled, because it cannot be asked for.
+    /// Adds an already failed task, for a call that cannot be sent.
     #[track_caller]
     pub(crate) fn schedule_failed(&mut self, failure: Failure) -> i32 {
         self.add(Slot::Done(Err(failure)), Location::caller())
     }
 
-    /// A task that waits for the answer to a request of its own id.
+    /// Adds a task whose response is matched by request id.
     #[track_caller]
     pub(crate) fn schedule_request(&mut self, request: String, action: Action) -> i32 {
         let id = self.schedule(action);
@@ -161,14 +161,14 @@ impl Turn {
         id
     }
 
-    /// Which task waits for the answer to a request.
+    /// The task that awaits the response to a request.
     pub(crate) fn task_of(&mut self, request: &str) -> Option<i32> {
         self.requests.remove(request)
     }
 
     fn add(&mut self, slot: Slot, place: &'static Location<'static>) -> i32 {
         let id = self.next_id();
-        // Marks that are passed over have their slots too.
+        // Skipped markers also have slots.
         let before = usize::try_from(id - 1).expect("the first id is 1");
         self.slots.resize_with(before, || Slot::Closed);
         self.places.resize(before, place);
@@ -187,17 +187,17 @@ impl Turn {
         id
     }
 
-    /// Where in the code a task was asked for.
+    /// The source location that scheduled a task.
     pub(crate) fn place(&self, id: i32) -> Option<&'static Location<'static>> {
         self.places.get(usize::try_from(id).ok()?.checked_sub(1)?).copied()
     }
 
-    /// Where in the code the last task was asked for.
+    /// The source location that scheduled the latest task.
     pub(crate) fn last_place(&self) -> Option<&'static Location<'static>> {
         self.places.last().copied()
     }
 
-    /// Whether a task has its result, taken or not.
+    /// Whether a task's result has arrived, consumed or not.
     pub(crate) fn is_done(&mut self, id: i32) -> bool {
         matches!(self.slot(id), Some(Slot::Done(_)))
     }
@@ -211,7 +211,7 @@ impl Turn {
         self.slots.get_mut(usize::try_from(id).ok()?.checked_sub(1)?)
     }
 
-    /// A result has arrived: keeps it and gives the waker to wake. A second result changes nothing.
+    /// Stores a task's result and returns its waker. A second result is ignored.
     pub(crate) fn resolve(&mut self, id: i32, result: Result<Option<String>, Failure>) -> Option<Waker> {
         let slot = self.slot(id)?;
         match slot {
@@ -224,7 +224,7 @@ impl Turn {
         }
     }
 
-    /// Takes the result if it is there, else remembers whom to wake and gives back the waker it replaces.
+    /// Takes the result if it has arrived. Otherwise stores the waker and returns the replaced one.
     pub(crate) fn take_or_wait(
         &mut self,
         id: i32,
@@ -250,7 +250,7 @@ impl Turn {
         }
     }
 
-    /// An external event has arrived: keeps it and gives the wakers of all who wait for its name.
+    /// Buffers an external event and returns the wakers waiting for its name.
     pub(crate) fn event_arrived(&mut self, name: &str, event: pb::HistoryEvent) -> Vec<Waker> {
         let key = name.to_lowercase();
         self.arrived_count += 1;
@@ -303,7 +303,7 @@ impl Turn {
         self.open_calls > 0 || !self.requests.is_empty()
     }
 
-    /// Whether any task or event is being waited for; if not, the code waits for something foreign.
+    /// Whether any task or event is awaited. If not, the code awaits a non-durable future.
     pub(crate) fn is_awaited(&self) -> bool {
         !self.waiters.is_empty() || self.slots.iter().rev().any(|slot| matches!(slot, Slot::Open(Some(_))))
     }

@@ -1,7 +1,7 @@
-//! Entities in memory: their states, the operations that wait, and the locks.
+//! In-memory entities: states, pending operations and locks.
 //!
-//! A lock goes through its entities in their order; each is taken when the request is at the head of that
-//! entity's line. While an entity is locked, only its holder's operations pass.
+//! A lock request visits its entities in order, and locks each when it reaches the head of that entity's queue. A
+//! locked entity runs only the holder's operations.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,23 +18,23 @@ use crate::failure::Failure;
 #[derive(Debug, Default)]
 pub(super) struct Entities(BTreeMap<String, Line>);
 
-/// One entity and what waits for it.
+/// An entity and its queue.
 #[derive(Debug, Default)]
 struct Line {
     state: Option<String>,
     waiting: VecDeque<Event>,
-    /// The section that holds it, and the instance whose section that is.
+    /// The section that holds the lock, and its instance.
     lock: Option<(String, String)>,
 }
 
 impl Line {
-    /// Which of those that wait may go, if any.
+    /// The index of the next runnable message, if any.
     fn next(&self) -> Option<usize> {
         let Some((_, holder)) = &self.lock else { return (!self.waiting.is_empty()).then_some(0) };
         self.waiting.iter().position(|event| is_call_of(event, holder))
     }
 
-    /// Ends the lock, if it is the one meant. What its holder has called still goes before all others.
+    /// Releases the lock if it matches. The holder's pending calls still run first.
     fn unlock(&mut self, is_meant: impl FnOnce(&mut (String, String)) -> bool) {
         let Some((_, holder)) = self.lock.take_if(is_meant) else { return };
         self.waiting.make_contiguous().sort_by_key(|event| !is_call_of(event, &holder));
@@ -54,7 +54,7 @@ impl Entities {
         self.0.entry(id.to_owned()).or_default().waiting.push_back(event);
     }
 
-    /// The entities for which something can happen.
+    /// The entities with a runnable message.
     pub(super) fn ready(&self) -> impl Iterator<Item = String> + '_ {
         self.0.iter().filter(|(_, line)| line.next().is_some()).map(|(id, _)| id.clone())
     }
@@ -70,7 +70,7 @@ impl Entities {
         })
     }
 
-    /// An instance has ended: it holds no lock and waits for none.
+    /// Drops the locks and lock requests of a finished instance.
     pub(super) fn release(&mut self, instance: &str) {
         for line in self.0.values_mut() {
             line.unlock(|(_, holder)| holder == instance);
@@ -116,7 +116,7 @@ impl Server {
         }
     }
 
-    /// Sends a lock to the next entity of its set, or grants it when it has been to all.
+    /// Forwards a lock request to the next entity of its set, or grants it after the last.
     fn pass_on(&mut self, lock: pb::EntityLockRequestedEvent) {
         let next = usize::try_from(lock.position).ok().and_then(|position| lock.lock_set.get(position));
         match next.cloned() {
@@ -129,7 +129,7 @@ impl Server {
         }
     }
 
-    /// Lets the next of those that wait for an entity have it.
+    /// Processes an entity's next runnable message.
     pub(super) async fn operate(&mut self, entity: &str) {
         let Some(line) = self.entities.0.get_mut(entity) else { return };
         let Some(event) = line.next().and_then(|place| line.waiting.remove(place)) else { return };

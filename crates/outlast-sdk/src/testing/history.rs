@@ -1,6 +1,6 @@
 //! Reads a history as `outlast instance history -o json` prints it.
 //!
-//! Not here: what it is compared with (`replay`). Kinds of events that a worker never sees are left out.
+//! Event kinds that a worker never sees are omitted.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ pub(super) fn read(text: &str) -> Result<Vec<pb::HistoryEvent>, Failure> {
     Ok(events)
 }
 
-/// Whether the line's task is that of an event before it.
+/// Whether the event's task id refers to an earlier event.
 fn is_answer(kind: &str) -> bool {
     kind.ends_with("Completed") || kind.ends_with("Failed") || kind == "TimerFired"
 }

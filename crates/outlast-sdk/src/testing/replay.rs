@@ -60,7 +60,7 @@ pub fn replay<O: OrchestrationCode>(orchestration: O, history: &str) -> Result<(
     let request = pb::OrchestratorRequest {
         instance_id: started.orchestration_instance.unwrap_or_default().instance_id,
         past_events: past,
-        // Of no kind. With nothing new at all the last turn would be run again, as after a rewind.
+        // An empty event. Without any new event, the last turn would be rerun as after a rewind.
         new_events: vec![pb::HistoryEvent::default()],
         ..Default::default()
     };

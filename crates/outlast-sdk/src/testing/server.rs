@@ -24,7 +24,7 @@ pub(super) struct Server {
     pub(super) instances: BTreeMap<String, Instance>,
     pub(super) entities: Entities,
     pub(super) activities: VecDeque<Task>,
-    /// By time, and by order among those of one time.
+    /// Sorted by due time, then insertion order.
     due: BTreeMap<(i64, i32, u64), Due>,
     /// The activities that were run, with their inputs.
     pub(super) ran: Vec<(String, Option<String>)>,
@@ -61,14 +61,14 @@ pub(super) struct Task {
     pub(super) action: pb::ScheduleTaskAction,
 }
 
-/// What happens at a time.
+/// Work scheduled for a later time.
 #[derive(Debug)]
 pub(super) enum Due {
     Event { instance: String, execution: String, event: pb::HistoryEvent },
     Operation { entity: String, event: Event },
 }
 
-/// What could happen now.
+/// A runnable work item.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Next {
     Turn(String),
@@ -104,7 +104,7 @@ impl Server {
         id
     }
 
-    /// Begins an execution of an instance, the first or another.
+    /// Starts an instance's first or next execution.
     pub(super) fn begin(&mut self, id: &str, mut started: pb::ExecutionStartedEvent) {
         let execution = format!("{:032x}", self.count());
         started.orchestration_instance = Some(pb::OrchestrationInstance {
@@ -120,7 +120,7 @@ impl Server {
         pb::HistoryEvent { event_id: -1, timestamp: Some(self.now), event_type: Some(event_type) }
     }
 
-    /// Gives an instance an event, unless it has ended or begun another execution.
+    /// Delivers an event, unless the instance has finished or started another execution.
     pub(super) fn tell(&mut self, id: &str, execution: Option<&str>, event: Event) {
         let event = self.event(event);
         if let Some(instance) = self.instances.get_mut(id)
@@ -165,7 +165,7 @@ impl Server {
         true
     }
 
-    /// The place of the first of those that were passed over most often.
+    /// The index of the first candidate among those skipped most often.
     fn longest_waiting(&mut self, next: &[Next]) -> usize {
         let passed = |it: &Next| self.passed_over.get(it).copied().unwrap_or(0);
         let chosen = (0..next.len()).rev().max_by_key(|place| passed(&next[*place])).unwrap_or(0);
@@ -220,7 +220,7 @@ impl Server {
         self.tell(&task.instance, Some(&task.execution), event);
     }
 
-    /// Goes to the next time at which something is due, if that is not after the end.
+    /// Advances to the next due time, unless that is after `end`.
     pub(super) fn jump(&mut self, end: Option<&Timestamp>) -> bool {
         let Some(entry) = self.due.first_entry() else { return false };
         let (seconds, nanos, _) = *entry.key();
@@ -247,7 +247,7 @@ impl Server {
         }
     }
 
-    /// What a client would be told of an instance.
+    /// An instance as a client would see it.
     pub(super) fn as_seen(&self, id: &str) -> Option<Seen> {
         let instance = self.instances.get(id)?;
         let mut state = pb::OrchestrationState {

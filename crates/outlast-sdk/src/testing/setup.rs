@@ -1,6 +1,4 @@
 //! Registers code and mocks with the in-memory task hub.
-//!
-//! Not here: running it (`hub`, `server`).
 
 use std::future::ready;
 

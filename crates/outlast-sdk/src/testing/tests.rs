@@ -1,4 +1,4 @@
-//! The hub in memory, from the side of those who test with it.
+//! Tests the in-memory task hub through its public API.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +56,7 @@ async fn count(ctx: Context, so_far: u32) -> Result<u32, Failure> {
 }
 
 #[tokio::test]
-async fn events_survive_generations() {
+async fn events_survive_continue_as_new() {
     let mut hub = TestHub::new().orchestration(count);
     let run = hub.start(count, 0);
     for step in [1, 2, 3, 4] {
@@ -67,7 +67,7 @@ async fn events_survive_generations() {
 
 #[tokio::test]
 #[should_panic(expected = "count-1 waits forever for the event 'go'")]
-async fn waiting_for_what_never_comes_is_told() {
+async fn wait_that_can_never_end_is_reported() {
     let mut hub = TestHub::new().orchestration(count);
     hub.run(count, 0).await;
 }
@@ -84,7 +84,7 @@ async fn a_mock_takes_the_place_of_the_activity() {
 }
 
 #[tokio::test]
-async fn seeds_try_the_orders() {
+async fn seeds_vary_the_delivery_order() {
     let mut winners = BTreeSet::new();
     for seed in 0..50 {
         let mut hub = TestHub::new().seed(seed).orchestration(race).activity(double);
@@ -158,14 +158,14 @@ async fn funds(ctx: Context) -> Result<i64, Failure> {
 }
 
 #[tokio::test]
-async fn an_activity_has_its_turn_beside_an_orchestration_that_never_pauses() {
+async fn busy_orchestration_does_not_starve_an_activity() {
     let mut hub =
         TestHub::new().orchestration(polls).orchestration(funds).activity(double).entity::<Account>();
     hub.start(funds, ());
     assert!(hub.run(polls, ()).await.output().unwrap());
 }
 
-/// All that callers are given.
+/// The only definitions that callers see.
 mod shared {
     use crate::{EntityContext, Failure, entity};
 
@@ -235,7 +235,7 @@ async fn pays_last(ctx: Context) -> Result<i64, Failure> {
 }
 
 #[tokio::test]
-async fn what_was_called_under_a_lock_goes_before_those_who_waited_as_on_a_server() {
+async fn lock_holders_calls_run_before_queued_ones_as_on_a_server() {
     let mut hub = TestHub::new().orchestration(pays_last).orchestration(deposit).entity::<Account>();
     hub.start(pays_last, ());
     hub.settle().await;
@@ -251,7 +251,7 @@ async fn impatient(ctx: Context) -> Result<i64, Failure> {
 }
 
 #[tokio::test]
-async fn who_gives_up_on_a_lock_can_take_another_and_leaves_the_first_to_others() {
+async fn abandoned_lock_is_freed_for_others_and_another_can_be_taken() {
     let mut hub = TestHub::new()
         .orchestration(audit)
         .orchestration(impatient)
@@ -265,7 +265,7 @@ async fn who_gives_up_on_a_lock_can_take_another_and_leaves_the_first_to_others(
 }
 
 #[tokio::test]
-async fn code_that_is_not_deterministic_is_found_out() {
+async fn non_deterministic_code_is_detected() {
     use std::sync::atomic::{AtomicBool, Ordering};
     static FLIP: AtomicBool = AtomicBool::new(false);
     #[orchestration]
@@ -280,7 +280,7 @@ async fn code_that_is_not_deterministic_is_found_out() {
     assert_eq!(failure.kind, crate::NON_DETERMINISM);
 }
 
-/// What the command line prints of an orchestration that has called `double` and waited a second.
+/// The CLI's output for an orchestration that called `double` and waited a second.
 const HISTORY: &str = r#"{ "schema": 1, "events": [
     { "number": 1, "at": "2026-11-21T10:00:00.000001Z", "kind": "OrchestratorStarted" },
     { "number": 2, "at": "2026-11-21T10:00:00Z", "kind": "ExecutionStarted", "name": "waits", "value": 4 },
@@ -314,7 +314,7 @@ async fn waits_twice(ctx: Context, number: u32) -> Result<u32, Failure> {
 }
 
 #[test]
-fn a_kept_history_tells_whether_code_still_fits() {
+fn recorded_history_checks_code_compatibility() {
     replay(waits, HISTORY).unwrap();
     let message = replay(waits_no_more, HISTORY).unwrap_err().message;
     assert!(message.starts_with("history goes on with TimerCreated at step 2"), "{message}");
@@ -328,7 +328,7 @@ fn a_kept_history_tells_whether_code_still_fits() {
 }
 
 #[test]
-fn code_that_goes_on_fits_a_history_that_was_ended_from_outside() {
+fn unfinished_code_is_compatible_with_an_externally_ended_history() {
     let too_large = r#""failure": { "type": "PayloadTooLarge", "message": "" }"#;
     for end in [r#""status": "terminated""#, too_large] {
         let ended = HISTORY.replace(r#"Completed", "value": 8"#, &format!(r#"Completed", {end}"#));
@@ -338,7 +338,7 @@ fn code_that_goes_on_fits_a_history_that_was_ended_from_outside() {
 }
 
 #[test]
-fn a_history_that_is_cut_off_is_judged_as_far_as_it_goes() {
+fn truncated_history_is_checked_up_to_its_end() {
     let mut lines: Vec<&str> = HISTORY.lines().collect();
     lines.truncate(7);
     let cut = lines.join("\n").trim_end_matches(',').to_owned() + "] }";
@@ -357,7 +357,7 @@ async fn asks(ctx: Context) -> Result<String, Failure> {
 }
 
 #[tokio::test]
-async fn an_activity_gets_what_the_worker_was_given_and_says_what_it_was_not() {
+async fn activity_gets_registered_resources_and_reports_missing_ones() {
     let with = TestHub::new().resource("Pens & Ink".to_owned());
     let mut hub = with.orchestration(asks).activity(name_of_shop);
     assert_eq!(hub.run(asks, ()).await.output().unwrap(), "Pens & Ink");
@@ -368,7 +368,7 @@ async fn an_activity_gets_what_the_worker_was_given_and_says_what_it_was_not() {
 }
 
 #[tokio::test]
-async fn a_mock_stands_for_an_activity_and_for_a_sub_orchestration() {
+async fn activities_and_sub_orchestrations_can_be_mocked() {
     let hub = TestHub::new().orchestration(patient).mock(shaky, |()| Ok(7));
     let mut hub = hub.mock_orchestration(sum, |numbers| Ok(numbers.len().try_into().unwrap()));
     assert_eq!(hub.run(patient, ()).await, Ended::Completed((7, 3)));
@@ -383,7 +383,7 @@ async fn changed(ctx: Context, number: u32) -> Result<u32, Failure> {
 }
 
 #[test]
-fn a_kept_history_goes_the_old_way_of_a_patch_and_that_of_its_version() {
+fn recorded_history_takes_the_old_patch_branch_and_its_versions_branch() {
     let first_turn = HISTORY.lines().take(4).collect::<String>().trim_end_matches(',').to_owned() + "] }";
     let of_second = first_turn.replace(r#""name": "waits""#, r#""name": "waits", "version": "2""#);
     replay(changed, &of_second).unwrap();
@@ -396,7 +396,7 @@ async fn ships(ctx: Context) -> Result<u32, Failure> {
 }
 
 #[tokio::test]
-async fn the_id_of_anothers_child_is_taken_as_on_a_server() {
+async fn child_id_of_another_parent_conflicts_as_on_a_server() {
     let mut hub = TestHub::new().orchestration(ships).orchestration(sum).activity(double);
     assert_eq!(hub.run(ships, ()).await, Ended::Completed(2));
     assert_eq!(hub.run(ships, ()).await.output().unwrap_err().kind, "SubOrchestrationExists");
@@ -409,7 +409,7 @@ async fn sleeps(ctx: Context, seconds: u64) -> Result<(), Failure> {
 }
 
 #[tokio::test]
-async fn a_timer_fires_when_just_its_time_has_passed_and_time_never_goes_back() {
+async fn timer_fires_at_its_due_time_and_the_clock_never_goes_back() {
     let mut hub = TestHub::new().orchestration(sleeps);
     let (at_once, later) = (hub.start(sleeps, 0), hub.start(sleeps, 60));
     hub.settle().await;
@@ -428,7 +428,7 @@ async fn eternal(ctx: Context) -> Result<(), Failure> {
 
 #[tokio::test]
 #[should_panic(expected = "still waits after 100000 timers for the event 'go'")]
-async fn waiting_for_what_never_comes_is_told_beside_something_eternal() {
+async fn wait_that_can_never_end_is_reported_despite_an_eternal_orchestration() {
     let mut hub = TestHub::new().orchestration(count).orchestration(eternal);
     hub.start(eternal, ());
     hub.run(count, 0).await;
@@ -472,7 +472,7 @@ async fn late(ctx: Context) -> Result<u32, Failure> {
 }
 
 #[tokio::test]
-async fn a_retry_that_is_asked_for_too_late_is_told_also_where_the_outcome_has_come() {
+async fn late_retry_policy_is_reported_even_after_the_result_arrived() {
     let mut hub = TestHub::new().orchestration(late).activity(shaky);
     let failure = hub.run(late, ()).await.output().unwrap_err();
     assert!(failure.message.contains("say how a call is made where it is made"), "{failure}");

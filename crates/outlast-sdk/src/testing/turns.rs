@@ -1,4 +1,4 @@
-//! A turn of an orchestration in memory, and what becomes of its actions.
+//! Runs an orchestration turn in memory and applies its actions.
 //!
 //! History is what a real server would keep: the turn's events, then one confirmation per action.
 
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::orchestration::replay;
 use crate::time;
 
-/// Of an instance's id, on every server of the protocol.
+/// The instance id length that every Durable Task server supports.
 const ID_CHARS_MAX: usize = 100;
 
 impl Server {
@@ -130,7 +130,7 @@ impl Server {
         self.entities.release(id);
         if end.orchestration_status() == pb::OrchestrationStatus::ContinuedAsNew {
             let mut inbox = end.carryover_events;
-            // Outcomes are their execution's.
+            // Task results belong to the old execution.
             inbox.extend(
                 instance.inbox.drain(..).filter(|it| matches!(it.event_type, Some(Event::EventRaised(_)))),
             );
@@ -162,7 +162,7 @@ impl Server {
         self.tell(&parent.instance_id, parent.execution_id.as_deref(), event);
     }
 
-    /// What an instance that cannot go on waits for, as far as it can be told.
+    /// Describes what a blocked instance waits for, as far as that is known.
     pub(super) fn waits_for(&self, id: &str) -> String {
         let Some(instance) = self.instances.get(id) else { return String::new() };
         let started = self.event(Event::OrchestratorStarted(pb::OrchestratorStartedEvent {}));

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_begin_small_and_end_at_the_longest() {
+    fn delays_start_small_and_reach_the_maximum() {
         let mut backoff = Backoff::new();
         assert!(backoff.delay() < Duration::from_millis(100));
         for _ in 0..20 {

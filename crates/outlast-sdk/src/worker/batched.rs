@@ -22,9 +22,9 @@ use super::decode::{self, Delivery, StreamCodec};
 use super::perform::InHand;
 use crate::client::Link;
 
-/// Answers in one message.
+/// Responses per message.
 const ANSWERS_MAX: usize = 1_024;
-/// Bytes of answers in one message: far below what a server reads.
+/// Response bytes per message, far below the server's limit.
 const ANSWERS_BYTES_MAX: usize = 1 << 20;
 
 /// A stream's queued and unacknowledged responses.
@@ -33,15 +33,15 @@ pub(super) struct Outbox(Arc<Mutex<Inside>>);
 
 #[derive(Default)]
 struct Inside {
-    /// With their sizes. Invariant: each has room in a message.
+    /// Queued responses with their sizes. Invariant: each fits in a message.
     waiting: VecDeque<(usize, Answered)>,
-    /// By number of message. Invariant: numbers rise.
+    /// Unacknowledged responses by message number. Invariant: the numbers increase.
     sent: VecDeque<(u64, Vec<Kept>)>,
     /// Tokens of abandoned work items.
     returned: Vec<String>,
     number: u64,
     stage: Stage,
-    /// Of the connection, while it has nothing to send.
+    /// The connection's waker, while it has nothing to send.
     waker: Option<Waker>,
 }
 
@@ -75,15 +75,15 @@ impl Answered {
     }
 }
 
-/// An answer that the stream does not take.
+/// A response that the stream cannot carry.
 pub(super) enum Unsent {
-    /// It goes by a call of its own.
+    /// It needs a unary call.
     TooLarge(Answered),
     /// The stream has ended.
     Late(Answered),
 }
 
-/// What is kept of an answer until it is settled.
+/// The state retained for a response until it is acknowledged.
 struct Kept {
     of: Of,
     in_hand: InHand,
@@ -94,7 +94,7 @@ struct Kept {
 enum Of {
     Turn,
     Activity(Box<pb::ActivityResponse>),
-    /// By its token, so that it is not taken for a turn.
+    /// Holds the token, to distinguish it from a turn.
     Batch(String),
     /// The response was rejected and is handled elsewhere.
     Nothing,
@@ -137,7 +137,7 @@ impl Outbox {
         self.lock().stage == Stage::Ended
     }
 
-    /// Tells the server that the worker takes no more.
+    /// Tells the server to send no more work.
     pub(super) fn leave(&self) {
         let mut inside = self.lock();
         if inside.stage == Stage::Open {
@@ -179,7 +179,7 @@ impl Outbox {
         }
     }
 
-    /// Takes out the answer of this token that did not count.
+    /// Removes the rejected response with this token.
     fn refused(&self, token: String, status: Status) -> Refused {
         let mut inside = self.lock();
         let mut kept = inside.sent.iter_mut().flat_map(|(_, kept)| kept);
@@ -198,7 +198,7 @@ impl Outbox {
 }
 
 impl Inside {
-    /// How many of those that wait have room in one message.
+    /// How many queued responses fit in one message.
     fn fitting(&self) -> usize {
         let mut left = ANSWERS_BYTES_MAX;
         let fits = |(bytes, _): &&(usize, Answered)| {
@@ -209,7 +209,7 @@ impl Inside {
         self.waiting.iter().take(ANSWERS_MAX).take_while(fits).count()
     }
 
-    /// Everything that waits as one message, as far as there is room.
+    /// Builds a message from as much of the queue as fits.
     fn message(&mut self) -> FromWorker {
         self.number += 1;
         let returned = std::mem::take(&mut self.returned);
@@ -273,7 +273,7 @@ pub(super) struct Batched {
 }
 
 impl Batched {
-    /// Opens it. UNIMPLEMENTED: the server does not have it.
+    /// Opens the stream. UNIMPLEMENTED means that the server does not support it.
     pub(super) async fn open(
         link: &Link,
         opening: pb::GetWorkItemsRequest,
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_kept_until_it_is_settled_and_given_back_at_the_end() {
+    fn result_is_retained_until_acknowledged_and_returned_on_close() {
         let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         for token in ["a", "b"] {
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_answer_is_known_by_its_token() {
+    fn rejected_response_is_identified_by_its_token() {
         let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         let batch = pb::EntityBatchResult { completion_token: "b".into(), ..Default::default() };
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_leaves_says_so_once_and_gives_back_what_still_comes() {
+    fn draining_worker_notifies_once_and_abandons_new_items() {
         let outbox = Outbox::default();
         let mut saying = Saying { opening: None, outbox: outbox.clone() };
         let mut said = || match Pin::new(&mut saying).poll_next(&mut Context::from_waker(Waker::noop())) {
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_waits_is_one_message() {
+    fn queued_responses_share_one_message() {
         let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         for token in ["a", "b", "c"] {
@@ -387,7 +387,7 @@ mod tests {
         assert_eq!((message.number, message.activities.len(), message.turns.len()), (1, 3, 1));
     }
     #[test]
-    fn a_message_is_no_larger_than_a_server_reads_and_a_large_answer_does_not_go_with_others() {
+    fn messages_stay_within_the_size_limit_and_large_responses_are_sent_separately() {
         let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         let turn = |bytes: usize| {

@@ -1,6 +1,4 @@
 //! Registers orchestrations, activities, entities and resources with a worker.
-//!
-//! Not here: how work arrives (`session`).
 
 use std::future::Future;
 

@@ -22,7 +22,7 @@ const WAITING_MAX: usize = 1_000;
 /// How often an idle thread drops expired executions.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A turn whose code is kept, or was.
+/// A sticky turn.
 pub(super) struct Turn {
     pub(super) request: pb::OrchestratorRequest,
     pub(super) token: String,

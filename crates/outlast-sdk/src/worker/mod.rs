@@ -26,9 +26,9 @@ use crate::client::access::Access;
 use crate::error::Error;
 use crate::registry::Registry;
 
-/// How many turns a worker takes at a time unless told otherwise. Turns are short.
+/// Default limit on concurrent turns, which are short.
 const ORCHESTRATIONS_MAX_DEFAULT: u32 = 1000;
-/// How many activities a worker runs at a time unless told otherwise.
+/// Default limit on concurrent activities.
 const ACTIVITIES_MAX_DEFAULT: u32 = 200;
 /// A server pings at least every 30 s; four missed pings are a dead connection.
 const SILENCE_MAX_DEFAULT: Duration = Duration::from_secs(120);
@@ -256,7 +256,7 @@ impl Worker {
         Ok(Running { stop, connected, task })
     }
 
-    /// In each of these cases the worker would take versions that it is not meant to.
+    /// Rejects configurations in which the worker would receive versions that it excludes.
     fn check_versions(&self) -> Result<(), Error> {
         for (name, versions) in &self.registry.versions {
             let why = if !self.registry.orchestrations.contains_key(name) {
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_would_not_keep_to_its_versions_does_not_start() {
+    fn worker_with_an_unenforceable_version_filter_does_not_start() {
         const PAY: crate::Named<(), ()> = crate::Named::new("pay");
         let with = |name: &str| {
             Worker::new("http://localhost:1")
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn two_activities_of_one_name_do_not_start() {
+    fn worker_with_duplicate_activity_names_does_not_start() {
         let worker = Worker::new("http://localhost:1").activity(payments::charge).activity(refunds::charge);
         let Err(Error::Invalid(told)) = worker.start() else { panic!("one of them would be lost") };
         assert_eq!(told, "two activities are named 'charge': rename one of them");

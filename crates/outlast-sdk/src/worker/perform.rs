@@ -41,7 +41,7 @@ const ANSWER_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long reading one streamed history may take.
 const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
 
-/// How answers reach the server.
+/// How responses reach the server.
 #[derive(Clone)]
 pub(super) enum Way {
     /// One call per response. The receiver signals that the stream closed and its turns will be redelivered.
@@ -50,7 +50,7 @@ pub(super) enum Way {
     Stream(Outbox, Keeper),
 }
 
-/// Runs a turn, once its history is there, and has its answer sent.
+/// Runs a turn once its history is available, and sends the response.
 pub(super) fn turn(
     shared: &Arc<Shared>,
     request: pb::OrchestratorRequest,
@@ -104,14 +104,14 @@ fn answer_turn(shared: &Arc<Shared>, answer: pb::OrchestratorResponse, (in_hand,
 
 /// Queues a response for the next flush, or sends it by a call if it is too large for the stream.
 ///
-/// For turns and batches: a stream that has ended needs no answer to them, they come again.
+/// Only for turns and batches, which are redelivered if the stream has ended.
 pub(super) fn put(shared: &Arc<Shared>, outbox: &Outbox, answer: Answered) {
     let Err(Unsent::TooLarge(answer)) = outbox.put(answer).map_err(|unsent| *unsent) else { return };
     let shared = Arc::clone(shared);
     tokio::spawn(async move {
         match answer {
             Answered::Turn(answer, _in_hand) => {
-                // Its token is good after the stream as well, and large answers are worth another try.
+                // The token outlives the stream, and a large response is worth retrying.
                 let (_lives, gone) = watch::channel(());
                 call_with_turn(&shared, answer, gone).await;
             }
@@ -136,7 +136,7 @@ async fn call_with_turn(shared: &Shared, answer: pb::OrchestratorResponse, mut g
     let sent = tokio::select! {
         biased;
         sent = answer.offer(shared) => sent,
-        // The sender sends nothing, so this is the end of the stream.
+        // The sender never sends, so this means that the stream closed.
         _ = gone.changed() => return,
     };
     let Err(status) = sent else { return };
@@ -145,7 +145,7 @@ async fn call_with_turn(shared: &Shared, answer: pb::OrchestratorResponse, mut g
     }
 }
 
-/// The server does not take a turn's answer.
+/// Handles the server's rejection of a turn's response.
 pub(super) async fn turn_refused(shared: &Shared, token: String, status: Status) {
     match status.code() {
         Code::NotFound => tracing::debug!("turn was already completed or reassigned"),
@@ -175,7 +175,7 @@ fn failed_turn(token: String, failure: Failure) -> pb::OrchestratorResponse {
     pb::OrchestratorResponse { actions: vec![action], completion_token: token, ..Default::default() }
 }
 
-/// Runs an activity as a task of its own, within the limit, and has its answer sent.
+/// Spawns an activity within the concurrency limit, and sends its result.
 pub(super) fn activity(
     shared: &Arc<Shared>,
     mut request: pb::ActivityRequest,
@@ -269,7 +269,7 @@ pub(super) async fn call_with_activity(shared: &Shared, answer: pb::ActivityResp
     }
 }
 
-/// The server does not take an activity's outcome.
+/// Handles the server's rejection of an activity's result.
 pub(super) async fn activity_refused(shared: &Shared, answer: pb::ActivityResponse, status: Status) {
     let (instance, task, token) =
         (answer.instance_id.clone(), answer.task_id, answer.completion_token.clone());
@@ -284,18 +284,18 @@ pub(super) async fn activity_refused(shared: &Shared, answer: pb::ActivityRespon
         }
         _ => tracing::warn!(instance, task, %status, "activity result was lost; it will run again"),
     }
-    // An activity may take any time, so the server waits for as long as this worker is there.
+    // Activities have no timeout, so the server would wait as long as this worker is connected.
     abandon(shared, Kind::Activity, token).await;
 }
 
-/// Whether it is the answer itself that the server does not take.
+/// Whether the server rejected the response's size or content.
 fn is_too_much(code: Code) -> bool {
     matches!(code, Code::ResourceExhausted | Code::OutOfRange | Code::InvalidArgument)
 }
 
-/// Runs a batch of an entity's operations as a task of its own and has its answer sent.
+/// Spawns an entity batch and sends its response.
 ///
-/// A batch that is lost comes again as it was: nothing of it has happened before the server says so.
+/// A lost batch is redelivered unchanged, since it has no effect until the server commits it.
 pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand, way): (InHand, &Way)) {
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
@@ -323,14 +323,14 @@ async fn call_with_batch(shared: &Shared, answer: pb::EntityBatchResult) {
     let Err(status) = Answer::Entity(answer).offer(shared).await else { return };
     batch_refused(&status);
     if is_too_much(status.code()) {
-        // It may not have read whose answer that is, and would keep this worker's place for it.
+        // The server may not have read the token, and would keep this worker's slot occupied.
         let failed = batch::failed(Failure::new("ResultRefused", status.message()));
         let told = Answer::Entity(pb::EntityBatchResult { completion_token, ..failed }).offer(shared).await;
         told.unwrap_or_else(|status| batch_refused(&status));
     }
 }
 
-/// The server does not take a batch's answer: the operations come again, to whoever takes them.
+/// Handles the server's rejection of a batch's response. The operations are redelivered.
 pub(super) fn batch_refused(status: &Status) {
     match status.code() {
         Code::NotFound => tracing::debug!("batch was already completed or reassigned"),
@@ -415,7 +415,7 @@ async fn abandon(shared: &Shared, kind: Kind, completion_token: String) {
         }
     };
     if let Err(status) = given {
-        // The server finds out by itself when the stream ends.
+        // The server reclaims the item when the stream ends.
         tracing::debug!(?kind, %status, "cannot abandon the work item");
     }
 }
@@ -449,7 +449,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn activities_outlive_the_word_to_stop_but_not_their_worker() {
+    async fn activities_survive_the_stop_signal_but_not_a_dropped_worker() {
         let (stop, stopping) = watch::channel(false);
         let mut shared = shared(stopping);
         let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
@@ -457,7 +457,7 @@ pub(super) mod tests {
         let (_lives, stream) = watch::channel(());
         let (shared, way) = (Arc::new(shared), Way::Calls(stream));
         let (in_hand, mut all_done) = mpsc::channel(1);
-        // The second waits for the place of the first.
+        // The second waits for the first one's slot.
         for token in ["a", "b"] {
             let request =
                 pb::ActivityRequest { name: "waits".into(), input: Some("1".into()), ..Default::default() };
@@ -488,7 +488,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_brings_an_answer_is_small() {
+    fn response_futures_are_small() {
         let shared = shared(watch::channel(false).1);
         let (_lives, gone) = watch::channel(());
         let turn = call_with_turn(&shared, pb::OrchestratorResponse::default(), gone);

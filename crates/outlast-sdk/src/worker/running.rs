@@ -1,6 +1,4 @@
-//! The handle of a worker that was started.
-//!
-//! Not here: what it does meanwhile (`session`).
+//! The handle of a running worker.
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

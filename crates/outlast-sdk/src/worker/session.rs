@@ -24,13 +24,13 @@ use crate::entity::batch::Batch;
 use crate::observe::WorkerEvent;
 use crate::registry::Registry;
 
-/// What the tasks of a worker share.
+/// State shared by a worker's tasks.
 pub(crate) struct Shared {
     pub(crate) link: Link,
     pub(crate) registry: Registry,
     pub(crate) limits: Limits,
     pub(crate) activities: Arc<Semaphore>,
-    /// Its sender is the `Running`'s, and goes with it.
+    /// `Running` owns the sender, so dropping it closes the channel.
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
@@ -39,7 +39,7 @@ impl Shared {
         self.stopping.has_changed().is_err()
     }
 
-    /// Waits until the worker is dropped. Being told to stop is not that.
+    /// Waits until the worker is dropped. A stop signal does not count.
     pub(super) async fn dropped(&self) {
         let _ = self.stopping.clone().wait_for(|_| false).await;
     }
@@ -85,7 +85,7 @@ async fn told_to(stopping: &mut watch::Receiver<bool>) {
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
-/// Where items come from.
+/// The source of work items.
 enum Items {
     /// The standard stream: one work item per message, one call per response.
     Published(Streaming<Delivery>),
@@ -285,7 +285,7 @@ impl Session<'_> {
             Items::Batched(batched) => Some(batched.outbox.clone()),
         };
         outbox.iter().for_each(Outbox::leave);
-        // Two handles are ours: the loop's own and none of a task's.
+        // The reconnect loop holds one handle. The others belong to work in flight.
         while self.in_hand.strong_count() > 1 {
             tokio::select! {
                 biased;
@@ -318,7 +318,7 @@ impl Session<'_> {
     }
 }
 
-/// How often a draining worker looks whether its work is done.
+/// Interval at which a draining worker checks whether its work is done.
 const DRAIN_LOOK: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// A watchdog that costs a clock reading per item and a timer per period, not a timer per item.
@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_worker_that_stops_does_not_wait_for_a_silent_stream() {
+    async fn stopping_worker_does_not_wait_for_an_unresponsive_stream() {
         let shared = Arc::new(perform::tests::shared(watch::channel(true).1));
         let body = http_body_util::StreamBody::new(pending::<Result<Frame<prost::bytes::Bytes>, Status>>());
         let reader = StreamCodec::<(), _>::new(decode::delivery);

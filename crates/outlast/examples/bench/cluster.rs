@@ -1,6 +1,4 @@
-//! Three nodes on this machine, each with a replica of everything.
-//!
-//! Not here: what is done to them (`workloads::cluster`, `workloads::groups`).
+//! A local three-node cluster, with a replica of everything on each node.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -11,10 +9,10 @@ use serde_json::Value;
 
 use crate::process::{Server, fresh_directory, outlast};
 
-/// How long replicas may take to be everywhere.
+/// Timeout for replicas to be placed on all nodes.
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 
-/// Starts them, with a hub `default` of so many partitions.
+/// Starts the nodes, with a hub `default` of `partitions` partitions.
 pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
     let dir = directory("n1");
     let data = dir.to_str().context("the directory has a plain name")?.to_owned();
@@ -33,7 +31,7 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
     Ok(nodes)
 }
 
-/// Starts another node in the cluster that began with `first`.
+/// Adds a node to the cluster founded by `first`.
 pub(crate) fn join(first: &Server, name: &str) -> anyhow::Result<Server> {
     let data = first.dir.to_str().context("the directory has a plain name")?;
     let token = outlast(&["cluster", "token", "--data", data])?;
@@ -42,7 +40,7 @@ pub(crate) fn join(first: &Server, name: &str) -> anyhow::Result<Server> {
     Server::start_at(directory(name), arguments.map(str::to_owned).to_vec(), &[])
 }
 
-/// Where a node keeps its data: `BENCH_DISK_N3=/mnt/other` gives the third a disk of its own.
+/// A node's data directory. `BENCH_DISK_N3=/mnt/other` puts the third on its own disk.
 fn directory(node: &str) -> PathBuf {
     let usual = fresh_directory();
     match (std::env::var_os(format!("BENCH_DISK_{}", node.to_uppercase())), usual.file_name()) {
@@ -51,14 +49,14 @@ fn directory(node: &str) -> PathBuf {
     }
 }
 
-/// The hub's partitions, as a node knows them.
+/// The hub's partitions, as a node lists them.
 pub(crate) fn listed(node: &Server) -> anyhow::Result<Vec<Value>> {
     let answer = node.get("/api/v1/hubs/default/partitions")?;
     let told: Value = serde_json::from_str(answer.split_once("\r\n\r\n").context("a body")?.1)?;
     told["partitions"].as_array().cloned().context("a list of partitions")
 }
 
-/// Asks until there is an answer.
+/// Polls until `found` returns a value.
 pub(crate) fn until<T>(mut found: impl FnMut() -> anyhow::Result<Option<T>>) -> anyhow::Result<T> {
     let began = Instant::now();
     loop {

@@ -14,7 +14,7 @@ mod workloads;
 use clap::Parser;
 use platform::real::Allocator;
 
-/// As the server has it, so that worker and client cost what they must.
+/// The server's allocator, so that worker and client add no avoidable cost.
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 

@@ -1,7 +1,6 @@
-//! The server under test: its process, what the system says of it, what it says of itself.
+//! The server process under test, with its resource usage and metrics.
 //!
-//! Processor time and memory are the kernel's own accounting, counts are the server's `/metrics`.
-//! Not here: what is done to the server (`workloads`).
+//! CPU time and memory come from the kernel, and counts from the server's `/metrics`.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -15,18 +14,18 @@ use serde_json::Value;
 
 /// How long a start may take, even under callgrind.
 const START_MAX: Duration = Duration::from_secs(120);
-/// How long it may take to end when asked.
+/// Timeout of a graceful shutdown.
 const STOP_MAX: Duration = Duration::from_secs(10);
-/// How a command ends whose server is not ready.
+/// The CLI's exit code when the server is not ready.
 const UNAVAILABLE: i32 = 6;
 
-/// A server on data of its own, both gone when this is dropped.
+/// A server with its own data directory. Dropping it removes both.
 pub(crate) struct Server {
     process: Child,
-    /// Where its data are.
+    /// The data directory.
     pub(crate) dir: PathBuf,
     binary: String,
-    /// What it is told on its command line, without where its data are.
+    /// Command-line arguments, without the data directory.
     arguments: Vec<String>,
     settings: Vec<(String, String)>,
     /// Address for clients and workers.
@@ -34,10 +33,10 @@ pub(crate) struct Server {
     pub(crate) http: SocketAddr,
 }
 
-/// Settings, as variables of the environment.
+/// Settings, as environment variables.
 type Settings = &'static [(&'static str, &'static str)];
 
-/// What a process has used since it began.
+/// A process's resource usage since it started.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Used {
     /// Processor time, user and system.
@@ -51,12 +50,11 @@ impl Server {
         Self::start_with(&[])
     }
 
-    /// Starts it with settings.
     pub(crate) fn start_with(settings: Settings) -> anyhow::Result<Self> {
         Self::start_at(fresh_directory(), vec!["dev".to_owned()], settings)
     }
 
-    /// Starts it on these data, told this on its command line.
+    /// Starts a server on this directory with these arguments.
     pub(crate) fn start_at(dir: PathBuf, arguments: Vec<String>, settings: Settings) -> anyhow::Result<Self> {
         let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         Self::start_program(binary()?, dir, arguments, settings)
@@ -76,13 +74,13 @@ impl Server {
         Ok(server)
     }
 
-    /// Runs an operator's command against it and gives back its JSON.
+    /// Runs a CLI command against the server and returns its JSON.
     pub(crate) fn ask(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let server = format!("http://{}", self.http);
         outlast(&[&["--server", &server], arguments].concat())
     }
 
-    /// What `outlast status` says, also where it is not ready.
+    /// The output of `outlast status`, even if the server is not ready.
     pub(crate) fn status(&self) -> anyhow::Result<Value> {
         said(&["--server", &format!("http://{}", self.http), "status"], &[0, UNAVAILABLE])
     }
@@ -95,14 +93,14 @@ impl Server {
         Ok(())
     }
 
-    /// Kills it without a warning.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
         self.process.kill()?;
         self.process.wait()?;
         Ok(())
     }
 
-    /// Kills it, if it runs, and starts it again on the same data; how long that took until it was ready.
+    /// Kills the server if it is running, and restarts it on the same data. Returns the time until it was ready.
     pub(crate) fn restart(&mut self) -> anyhow::Result<Duration> {
         self.kill()?;
         std::fs::remove_file(self.dir.join("endpoints.json"))?;
@@ -112,7 +110,7 @@ impl Server {
         Ok(began.elapsed())
     }
 
-    /// Waits until it says where it listens and that it is ready.
+    /// Waits until the server has published its addresses and is ready.
     fn find(&mut self) -> anyhow::Result<()> {
         let until = Instant::now() + START_MAX;
         while Instant::now() < until {
@@ -160,7 +158,7 @@ impl Server {
         Ok(found.iter().sum())
     }
 
-    /// How often its threads have gone to sleep: what one step costs in wake-ups.
+    /// How often the server's threads have slept, which measures wake-ups.
     pub(crate) fn sleeps(&self) -> anyhow::Result<u64> {
         thread_total(self.pid(), "voluntary_ctxt_switches:")
     }
@@ -169,7 +167,7 @@ impl Server {
         self.process.id()
     }
 
-    /// The most resident memory that it has had.
+    /// Peak resident memory.
     pub(crate) fn peak_bytes(&self) -> anyhow::Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
@@ -183,8 +181,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Asked to end first, because one that counts what it does writes that down last (`cargo xtask dist`).
-        // It may have ended already, and its number be another's; its data goes in any case.
+        // Stop gracefully first, because an instrumented build writes its profile at exit (`cargo xtask dist`). The
+        // process may already have exited and its id been reused. Its data is removed either way.
         let runs = matches!(self.process.try_wait(), Ok(None));
         let is_asked = runs && kill_process(Pid::from_child(&self.process), Signal::INT).is_ok();
         let until = Instant::now() + STOP_MAX;
@@ -201,19 +199,19 @@ pub(crate) fn binary() -> anyhow::Result<String> {
     std::env::var("OUTLAST_BIN").context("OUTLAST_BIN names no server binary")
 }
 
-/// Where a server may keep its data; nothing is there yet.
+/// An unused path for a data directory.
 pub(crate) fn fresh_directory() -> PathBuf {
     let unique = format!("outlast-bench-{}-{:?}", std::process::id(), Instant::now());
     let name: String = unique.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
     std::env::temp_dir().join(name)
 }
 
-/// Runs an operator's command and gives back its JSON.
+/// Runs a CLI command and returns its JSON.
 pub(crate) fn outlast(arguments: &[&str]) -> anyhow::Result<Value> {
     said(arguments, &[0])
 }
 
-/// The JSON of a command that has to end in one of these ways.
+/// The JSON of a command that must exit with one of these codes.
 fn said(arguments: &[&str], ends: &[i32]) -> anyhow::Result<Value> {
     let done = Command::new(binary()?).args(["--quiet", "-o", "json"]).args(arguments).output()?;
     let why = String::from_utf8_lossy(&done.stderr);
@@ -246,7 +244,7 @@ pub(crate) fn thread_total(pid: u32, field: &str) -> anyhow::Result<u64> {
     Ok(total)
 }
 
-/// What a process has used, by the kernel's own accounting; `self` is this one.
+/// A process's resource usage according to the kernel. `self` names this process.
 pub(crate) fn used(process: &str) -> anyhow::Result<Used> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
     let after_name = stat.rsplit_once(')').context("no name in stat")?.1;

@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 
 use super::Cli;
 
-/// The pages of a folder and of those in it.
+/// Collects the pages in a folder, recursively.
 fn pages(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).expect("the folder is there").flatten() {
         let path = entry.path();
@@ -24,11 +24,11 @@ fn pages(folder: &Path, found: &mut Vec<PathBuf>) {
 /// A command as a page shows it.
 struct Shown<'a> {
     text: &'a str,
-    /// In a block, to be copied, not in a sentence.
+    /// In a code block, meant to be copied, as opposed to inline.
     is_whole: bool,
 }
 
-/// Of a page that shows answers too, what stands behind a prompt.
+/// Extracts a page's commands. If it uses prompts, block lines without one are output.
 fn commands(page: &str) -> Vec<Shown<'_>> {
     let has_prompts = page.lines().any(|line| line.starts_with("$ "));
     let mut in_block = false;
@@ -47,7 +47,7 @@ fn commands(page: &str) -> Vec<Shown<'_>> {
     found
 }
 
-/// The words of a command as a shell has them, with a value for each that stands for one.
+/// Splits a command like a shell, and substitutes values for placeholders.
 pub(super) fn words(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut quote = None;
@@ -69,9 +69,9 @@ pub(super) fn words(command: &str) -> Vec<String> {
 }
 
 impl Shown<'_> {
-    /// Why it cannot be typed, if it cannot.
+    /// The parse error, if any.
     fn complaint(&self) -> Option<String> {
-        // Up to a comment, a remark behind spaces, or the next program.
+        // The command ends at a comment, a remark after spaces, or the next program.
         let end = [" #", "   ", " |", " >", " &", " --plan $("]
             .iter()
             .filter_map(|mark| self.text.find(mark))
@@ -91,7 +91,7 @@ impl Shown<'_> {
 }
 
 #[test]
-fn every_command_of_the_documentation_can_be_typed() {
+fn every_documented_command_parses() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut found = vec![root.join("README.md")];
     pages(&root.join("docs"), &mut found);

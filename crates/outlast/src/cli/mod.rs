@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_that_is_to_go_back_does_so_at_least_once_a_day() {
+    fn failback_per_day_must_be_at_least_one() {
         let words = |times| ["outlast", "lease", "fail-back", "orders", "--after", "60", "--per-day", times];
         assert!(Cli::try_parse_from(words("1")).is_ok());
         assert!(Cli::try_parse_from(words("0")).is_err());

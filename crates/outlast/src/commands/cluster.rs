@@ -355,14 +355,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_that_other_machines_cannot_use_says_so() {
+    fn token_with_a_loopback_address_gets_a_warning() {
         let is_near = |address| near_only(address).is_some();
         assert!(["127.0.0.1:4003", "localhost:4003", "[::1]:4003"].into_iter().all(is_near));
         assert!(!["a.example:4003", "10.0.0.7:4003", "[fd00::1]:4003"].into_iter().any(is_near));
     }
 
     #[test]
-    fn the_time_of_a_token_has_a_unit_and_bounds() {
+    fn token_lifetime_has_a_unit_and_bounds() {
         assert_eq!(parse_valid("24h"), Ok(Duration::from_secs(86_400)));
         for text in ["24", "1s", "31d", ""] {
             assert_eq!(parse_valid(text).map_err(|failed| failed.exit()), Err(Exit::Usage), "{text}");

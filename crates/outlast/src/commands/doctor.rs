@@ -155,7 +155,7 @@ mod tests {
     use crate::cli::Form;
 
     #[test]
-    fn damage_is_told_with_place_and_code_in_every_form() {
+    fn corruption_is_reported_with_location_and_code_in_every_format() {
         let place = "/d/log/000001.seg position 77".to_owned();
         let finding = Finding { place, detail: "checksum".to_owned(), code: Some(&codes::LOG_CORRUPT) };
         for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_at_work_while_it_holds_the_lock_whoever_was_before() {
+    fn directory_is_in_use_only_while_the_lock_is_held() {
         let data = std::env::temp_dir().join(format!("outlast-doctor-{}", std::process::id()));
         std::fs::create_dir_all(data.join("log")).expect("a directory can be made");
         assert!(check(&data).is_ok(), "nothing was ever at work");
@@ -179,12 +179,12 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_not_found() {
+    fn missing_directory_is_not_found() {
         assert_eq!(check(Path::new("/no/such/directory")).unwrap_err().exit(), Exit::NotFound);
     }
 
     #[test]
-    fn only_the_user_of_the_server_repairs_its_log() {
+    fn only_the_servers_user_can_repair_the_wal() {
         let data = std::env::temp_dir().join(format!("outlast-doctor-owner-{}", std::process::id()));
         std::fs::create_dir_all(data.join("log")).expect("a directory");
         std::fs::write(data.join("log/lock"), "").expect("a file");

@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
-/// Letters of a state in a table's cell.
+/// Characters of a state in a table cell.
 const VALUE_LETTERS_MAX: usize = 60;
 
 /// Subcommands of `outlast entity`.

@@ -229,7 +229,7 @@ pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
     wide("RETAINED UNTIL", |hub, look| cell::time(&hub.kept_until, look)),
 ];
 
-/// What is shown of a hub whose replicas are to move.
+/// Columns shown after a placement change.
 const PLACED: &[Column<api::Hub>] = &[
     column("HUB", |hub, _| cell::plain(&hub.name)),
     column("SURVIVE", |hub, _| cell::plain(&hub.survive)),
@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_works_on_a_hub_is_told_with_who_may_not() {
+    fn worker_summary_includes_those_that_get_no_work() {
         use api::WorkerState::{Refused, StandsBy, Works};
         let of = |site: &str, app: &str, connected, state| api::HubWorkers {
             site: site.into(),
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_wants_the_name_twice() {
+    fn removal_requires_the_name_twice() {
         assert_eq!(confirmed("a", None).unwrap_err().exit(), Exit::RefusedForSafety);
         assert_eq!(confirmed("a", Some("b")).unwrap_err().exit(), Exit::RefusedForSafety);
         assert_eq!(confirmed("a", Some("a")), Ok(()));

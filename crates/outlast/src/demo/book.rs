@@ -44,7 +44,7 @@ pub(super) struct Outage {
 }
 
 impl Page {
-    /// An order is finished.
+    /// Records a finished order.
     pub(super) fn finished(&mut self, now: Instant) {
         if let Some(outage) = self.outages.last_mut() {
             let since = self.finished_last.map_or(outage.began, |last| last.max(outage.began));
@@ -77,7 +77,7 @@ impl Book {
 
     /// Waits until the condition holds.
     pub(super) async fn until(&self, is_so: impl FnMut(&Page) -> bool) {
-        // The sender is here, so it cannot be gone.
+        // Cannot fail, because `self` owns the sender.
         drop(self.0.subscribe().wait_for(is_so).await);
     }
 
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_counts_from_the_fault_on_and_only_a_later_question_ends_the_outage() {
+    fn wait_counts_from_the_fault_and_only_a_later_request_ends_the_outage() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let outage = |seconds| Outage {

@@ -18,14 +18,14 @@ const START_MAX: Duration = Duration::from_secs(60);
 /// Polling interval for `endpoints.json`.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What a server is started with, each time.
+/// The parameters for every start of a server.
 #[derive(Debug, Clone)]
 pub(super) struct Launch {
     /// Holds its data and its log.
     pub(super) dir: PathBuf,
     /// Arguments of `outlast serve`.
     pub(super) arguments: Vec<String>,
-    /// Settings by the names of their variables.
+    /// Settings, as environment variables.
     pub(super) settings: Vec<(&'static str, String)>,
 }
 
@@ -77,12 +77,12 @@ impl Launch {
 }
 
 impl Child {
-    /// Where workers and clients reach it.
+    /// The gRPC address, for workers and clients.
     pub(super) fn grpc(&self) -> Option<SocketAddr> {
         self.endpoints.grpc.first().copied()
     }
 
-    /// Where commands and browsers reach it.
+    /// The HTTP address, for the CLI and browsers.
     pub(super) fn http(&self) -> Option<SocketAddr> {
         self.endpoints.http.first().copied()
     }
@@ -101,7 +101,7 @@ impl Child {
         listens.iter().copied().find(|address| self.endpoints.guarded.contains(address))
     }
 
-    /// Where other nodes reach it.
+    /// The peer address.
     pub(super) fn peers(&self) -> Option<SocketAddr> {
         self.endpoints.peers
     }

@@ -35,7 +35,7 @@ pub(super) const HUB: &str = "default";
 const PARTITIONS: u32 = 6;
 /// Lifetime of a join token. The nodes present theirs at every start.
 const TOKEN_VALID: Duration = Duration::from_secs(24 * 3600);
-/// How long it may take until the catalog knows all nodes.
+/// Timeout for all nodes to appear in the catalog.
 const JOINED_MAX: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -73,7 +73,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Prepares so many servers with their data in `dir`; none is started.
+    /// Prepares `nodes` servers with their data in `dir`, without starting them.
     pub(super) async fn prepare(dir: &Path, nodes: usize) -> Result<Self, Failed> {
         let places = places::places(nodes);
         let names = places.iter().map(|place| place.name.clone()).collect();
@@ -187,7 +187,7 @@ impl Cluster {
         client.send(api::create_hub(&hub)).await.map(drop)
     }
 
-    /// Starts these, all at once, and waits until they are ready.
+    /// Starts these nodes concurrently and waits until they are ready.
     async fn begin(&mut self, nodes: Vec<usize>) -> Result<(), Failed> {
         let mut starting = JoinSet::new();
         for node in nodes {
@@ -224,7 +224,7 @@ impl Cluster {
         others.find(is_up).map(|region| regions[region])
     }
 
-    /// Kills these without a warning.
+    /// Kills these nodes with SIGKILL.
     pub(super) async fn kill(&mut self, nodes: &[usize]) -> Result<(), Failed> {
         for node in nodes {
             self.set(*node, State::Down);
@@ -260,7 +260,7 @@ impl Cluster {
         Ok(gone)
     }
 
-    /// The nodes of which this is true.
+    /// The nodes whose state matches.
     pub(super) fn which(&self, is_so: impl Fn(State) -> bool) -> Vec<usize> {
         let states = self.states.borrow();
         (0..states.len()).filter(|node| is_so(states[*node])).collect()

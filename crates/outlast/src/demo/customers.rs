@@ -14,18 +14,18 @@ use super::doors::Doors;
 use crate::shop::order::{self, Order};
 use crate::shop::verify::Outcome;
 
-/// How long one call may take before it is made again.
+/// Timeout of one call before it is retried.
 const CALL_MAX: Duration = Duration::from_secs(5);
-/// How long after closing time an order may take until it counts as not finished.
+/// How long after [`Market::close`] an order may take before it counts as unfinished.
 const LAST_ORDERS: Duration = Duration::from_secs(60);
-/// The pause before a call is made again.
+/// Delay before a retry.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long the warehouse takes.
 const PACKING: Duration = Duration::from_millis(250);
 /// Number of nonexistent instances, spread over the partitions, that are read to probe availability.
 const QUESTIONS: u32 = 16;
 
-/// Where all customers go, and until when.
+/// The clients and deadline that all customers share.
 #[derive(Debug)]
 pub(super) struct Market {
     /// One for each region.
@@ -34,11 +34,11 @@ pub(super) struct Market {
     closed: OnceLock<Instant>,
 }
 
-/// One customer, and the warehouse's people who pack for them.
+/// A customer, which also plays the warehouse that packs its orders.
 #[derive(Debug)]
 pub(super) struct Customer {
     market: Arc<Market>,
-    /// Which client it uses now.
+    /// Index of the client in use.
     at: AtomicUsize,
     came: Instant,
 }
@@ -61,13 +61,13 @@ impl Market {
 }
 
 impl Customer {
-    /// One of some region.
+    /// Creates a customer in one of the regions.
     pub(super) fn new(market: &Arc<Market>, number: u32) -> Self {
         let at = usize::try_from(number).unwrap_or(0);
         Self { market: Arc::clone(market), at: at.into(), came: Instant::now() }
     }
 
-    /// Takes an order from its start to its end, and writes down what has become of it.
+    /// Runs an order to its end and records the outcome.
     pub(super) async fn order(&self, order: &Order) {
         let book = &self.market.book;
         let outcome = match self.start(order).await {
@@ -107,7 +107,7 @@ impl Customer {
             async move { client.start(order::fulfil, &order).id(order.id()).await.map(drop) }
         });
         match started.await {
-            // Only a call that may have arrived is made again.
+            // Only a call with an unknown outcome is retried, so an earlier attempt succeeded.
             Err(Error::AlreadyExists(_)) if times > 1 => Ok(()),
             started => started,
         }
@@ -116,7 +116,7 @@ impl Customer {
     async fn receive(&self, order: &Order) -> Result<(Instance, Vec<Step>), Error> {
         let number = order.number;
         if order.is_packed() {
-            // The warehouse packs every other order before anybody asks for it.
+            // Every second order is packed before the orchestration waits for it.
             if number.is_multiple_of(2) {
                 tokio::time::sleep(PACKING).await;
             }
@@ -153,7 +153,7 @@ impl Customer {
         answer
     }
 
-    /// Makes a call until it is answered, each time in another region.
+    /// Retries a call in successive regions until it gets a response.
     async fn insist<T, F>(&self, mut call: impl FnMut(Client) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,

@@ -31,7 +31,7 @@ pub(super) struct Doors {
     pub(super) grpc: Vec<SocketAddr>,
     /// For commands and browsers.
     pub(super) http: SocketAddr,
-    /// For those of each region.
+    /// For each region's workers and clients.
     pub(super) regions: Vec<String>,
     /// For the demo's operator.
     operator: String,
@@ -68,7 +68,7 @@ impl Doors {
         Ok(Self { grpc, http, regions, operator, proofs })
     }
 
-    /// The operator's client, a new one each time: the connection of the last one may lead to a node that is gone.
+    /// A new operator client each time, because the previous connection may lead to a dead node.
     pub(super) fn api(&self) -> Client {
         let client = Client::at(self.operator.clone());
         match &self.proofs {

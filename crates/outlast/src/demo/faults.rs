@@ -5,7 +5,7 @@
 
 use super::places::{Place, regions};
 
-/// What can happen to a cluster.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     /// A process is killed.
@@ -51,7 +51,7 @@ pub(super) fn choose(
     owner: Option<usize>,
 ) -> Option<Hit> {
     let leads = |node: usize| leads.get(node).copied().unwrap_or(0);
-    // Of equals the first.
+    // The first wins a tie.
     let most = |of: &dyn Fn(usize) -> usize| up.iter().copied().rev().max_by_key(|node| of(*node));
     match fault {
         Fault::Node | Fault::Domain | Fault::Cut => {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_hit_where_most_is_led_among_those_that_are_up() {
+    fn faults_target_the_live_node_with_the_most_leaders() {
         let places = places(9);
         let leads = [0, 1, 1, 0, 0, 3, 0, 0, 1];
         let all: Vec<usize> = (0..9).collect();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn one_region_may_be_hurt() {
+    fn failures_within_one_region_are_tolerated() {
         let places = places(9);
         assert!(is_survived(&places, &[3, 4, 5, 6, 7, 8]));
         assert!(is_survived(&places, &[1, 3, 4, 5, 6, 7, 8]));

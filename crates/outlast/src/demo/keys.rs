@@ -19,7 +19,7 @@ use super::trickle::Pace;
 use super::verdict::Verdict;
 use crate::failed::Failed;
 
-/// Orders a second.
+/// Orders per second.
 const RATE: u32 = 10;
 pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over   b restore\n  d destroy a hub   u lose a quorum   q verdict   ? help";
 const MORE_HELP: &[&str] = &[
@@ -80,7 +80,7 @@ async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
     Ok(())
 }
 
-/// What a key asks for.
+/// The action bound to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wish {
     Strike(Fault),
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_do_what_the_help_says_and_others_nothing() {
+    fn only_the_keys_in_the_help_have_an_effect() {
         let offered: Vec<_> = HELP
             .lines()
             .flat_map(|line| line.trim().split("   "))

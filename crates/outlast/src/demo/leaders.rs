@@ -151,13 +151,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_lags_by_what_all_of_its_replicas_lack() {
+    fn node_lag_is_the_sum_of_its_replicas_lag() {
         let answer = [Some(3), Some(4), None].map(|lag| partition(None, lag));
         assert_eq!(lags(&answer, &places(9)), [0, 7, 0, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]
-    fn a_cluster_is_not_ready_for_faults_while_one_region_would_stop_something() {
+    fn cluster_is_not_ready_for_faults_until_it_tolerates_a_region_loss() {
         let domain = |stops| api::DomainLoss { stops, ..Default::default() };
         let level =
             |stops| api::LevelTolerance { domains: vec![domain(0), domain(stops)], ..Default::default() };

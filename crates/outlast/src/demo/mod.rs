@@ -40,7 +40,7 @@ use crate::output::{self, note};
 use story::{Reader, Story};
 use verdict::Verdict;
 
-/// What to do.
+/// The demo's options.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) nodes: usize,
@@ -49,7 +49,7 @@ pub(crate) struct Plan {
     pub(crate) keeps_data: bool,
 }
 
-/// Runs the demo and says how it went.
+/// Runs the demo and prints its verdict.
 pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime =
@@ -68,7 +68,7 @@ pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
             _ = hangup.recv() => Ok(None),
         }
     });
-    // Dropping the runtime's tasks kills the server that is still there.
+    // Dropping the runtime's tasks kills any remaining server.
     drop(runtime);
     let has_not_passed = matches!(&played, Ok(Some(verdict)) if verdict.exit() != Exit::Done);
     if plan.keeps_data || played.is_err() || has_not_passed {
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_is_there_already_is_not_used() {
+    fn existing_directory_is_not_reused() {
         let dirs = [make_dir(), make_dir()].map(|dir| dir.expect("there is room"));
         assert_ne!(dirs[0], dirs[1]);
         for dir in dirs {

@@ -9,23 +9,23 @@ const WEST_NORTH: Duration = Duration::from_millis(9);
 const NORTH_EAST: Duration = Duration::from_millis(28);
 const WEST_EAST: Duration = Duration::from_millis(35);
 
-/// Where a node is.
+/// A node's location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
-    /// What the node there is called.
+    /// The node's name.
     pub(super) name: String,
-    /// The place of its region in `regions`.
+    /// The index of its region in `regions`.
     pub(super) region: usize,
     /// Its fault domain, `/REGION/NUMBER`.
     pub(super) domain: String,
 }
 
-/// The names of the regions that so many nodes are in.
+/// The region names for a cluster of this size.
 pub(super) fn regions(nodes: usize) -> &'static [&'static str] {
     if nodes == 1 { &["here"] } else { &REGIONS }
 }
 
-/// A place for each node, region by region, each in a fault domain of its own.
+/// A location for each node, by region, each in its own fault domain.
 pub(super) fn places(nodes: usize) -> Vec<Place> {
     let regions = regions(nodes);
     let each = nodes.div_ceil(regions.len());
@@ -37,7 +37,7 @@ pub(super) fn places(nodes: usize) -> Vec<Place> {
     (0..nodes).map(place).collect()
 }
 
-/// How long bytes take from one region to another.
+/// One-way latency between two regions.
 pub(super) fn delay(from: usize, to: usize) -> Duration {
     match (from.min(to), from.max(to)) {
         (0, 1) => WEST_NORTH,

@@ -42,7 +42,7 @@ pub(super) struct Scene {
     /// Failbacks in progress. Each yields whether it succeeded.
     homecoming: JoinSet<bool>,
     came: Homecomings,
-    /// One in each region that lives.
+    /// One per live region.
     workers: Vec<Option<Running>>,
     market: Arc<Market>,
     enough: watch::Sender<bool>,
@@ -100,7 +100,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Gives the hub to another region while orders run.
+    /// Hands the hub over to another region while orders run.
     pub(super) async fn hand_over(&self) {
         let owner = self.owner().unwrap_or_default();
         let told = match self.cluster.next_region(&owner) {
@@ -112,12 +112,12 @@ impl Scene {
         self.story.tell(&told.unwrap_or_else(|why| format!("handover failed: {why}")));
     }
 
-    /// The region that owned the hub when it was last asked.
+    /// The hub's owner region at the last poll.
     fn owner(&self) -> Option<String> {
         self.leaders.borrow().owner.clone().map(|(owner, _)| owner)
     }
 
-    /// A worker for each region that has none.
+    /// Starts a worker in each region that has none.
     fn hire(&mut self) -> Result<(), Failed> {
         for (region, worker) in self.workers.iter_mut().enumerate().filter(|(_, worker)| worker.is_none()) {
             let hired = order::worker(&self.doors.regions[region], region, &self.world);
@@ -184,7 +184,7 @@ impl Scene {
         });
     }
 
-    /// Everything that is down or cut off comes back.
+    /// Restores everything that is down or isolated.
     pub(super) async fn bring_back(&mut self) -> Result<(), Failed> {
         let began = Instant::now();
         let back = self.cluster.bring_back().await?;
@@ -221,7 +221,7 @@ impl Scene {
         }
     }
 
-    /// Brings everything back, waits for all orders, runs these drills, and judges.
+    /// Heals all faults, waits for all orders, runs these drills, and returns the verdict.
     pub(super) async fn end(mut self, drills: &[api::DrillKind], dir: &Path) -> Result<Verdict, Failed> {
         self.bring_back().await?;
         let homecomings = self.come_home().await;
@@ -252,7 +252,7 @@ impl Scene {
     }
 }
 
-/// Says when another region owns the hub.
+/// Reports each change of the hub's owner region.
 async fn tell_owners(mut leaders: Leaders, story: Arc<Story>) {
     let mut known = None;
     while leaders.changed().await.is_ok() {

@@ -18,7 +18,7 @@ use super::story::Story;
 use crate::shop::order;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
-/// Lines of the story that are shown.
+/// Event log lines on screen.
 const STORY_LINES: usize = 8;
 
 /// A read-only view of the running demo.
@@ -48,7 +48,7 @@ impl Screen {
         }
     }
 
-    /// Draws until `stop`, and a last time then.
+    /// Redraws until `stop`, then once more.
     pub(super) async fn keep_drawing(self, mut stop: watch::Receiver<bool>) {
         let mut height = 0;
         loop {
@@ -102,7 +102,7 @@ impl Screen {
         let others = (0..names.len()).filter(|other| *other != region);
         let far: Vec<String> =
             others.map(|other| format!("{} {} ms", names[other], delay(region, other).as_millis())).collect();
-        // Marks may have colours, which take no place.
+        // Marks may contain colour codes, which have no width.
         let room = " ".repeat(10_usize.saturating_sub(2 * nodes.len() - 1));
         let far = self.dim(&far.join(", "));
         format!("  {:<9}{}{room}{role:<16}{leads:<7}{lag:<7}{done:<13}{far}", names[region], marks.join(" "))
@@ -170,13 +170,12 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
     lines
 }
 
-/// Draws over the last picture, `height` lines up. Long lines are cut, because one that goes on below would
-/// move the others.
+/// Draws over the previous frame, `height` lines up. Long lines are truncated, because wrapping would shift the others.
 fn draw(lines: &[String], height: usize) {
     use std::io::Write;
     let up = if height == 0 { String::new() } else { format!("\x1b[{height}F") };
     let lines: String = lines.iter().map(|line| format!("{line}\x1b[K\n")).collect();
-    // A terminal that is gone needs no picture.
+    // The terminal may have been closed.
     drop(std::io::stderr().lock().write_all(format!("{up}\x1b[?7l{lines}\x1b[J\x1b[?7h").as_bytes()));
 }
 
@@ -221,13 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_said_is_not_shown_as_zero() {
+    fn unknown_values_are_not_shown_as_zero() {
         let row = screen(vec![State::Starting], Said::default()).region(0);
         assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["here", "◌", "-", "-", "-", "0"]);
     }
 
     #[test]
-    fn what_is_lost_is_counted_in_red() {
+    fn losses_are_counted_in_red() {
         let mut screen = screen(vec![State::Up], Said::default());
         screen.book.write(|page| {
             page.findings.finished = 5;
@@ -240,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_story_shows_its_end_and_makes_the_picture_no_higher() {
+    fn long_event_log_shows_its_tail_at_a_fixed_height() {
         let screen = screen(vec![State::Up], Said::default());
         let height = screen.picture().len();
         (1..=3 * STORY_LINES).for_each(|line| screen.story.explain(&line.to_string()));

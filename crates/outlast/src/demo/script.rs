@@ -19,13 +19,13 @@ use super::trickle::Pace;
 use super::verdict::Verdict;
 use crate::failed::Failed;
 
-/// Orders a second; where many are wanted they come faster.
+/// Minimum orders per second. Runs with many orders use a higher rate.
 const RATE_MIN: u32 = 10;
-/// How long a step may take. Machines are busy.
+/// Timeout of a step, generous for busy machines.
 const STEP_MAX: Duration = Duration::from_secs(60);
 /// Orders that must be in flight when a fault hits.
 const IN_FLIGHT: usize = 3;
-/// What happens to a cluster.
+/// The faults injected into a cluster.
 const FAULTS: [Fault; 4] = [Fault::Workers, Fault::Node, Fault::Domain, Fault::Region];
 
 pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_fault_of_the_script_kills_and_only_a_power_loss_is_silent() {
+    fn every_scripted_fault_kills_and_only_power_loss_drops_packets() {
         let does = FAULTS.map(|fault| (fault.kills(), fault.silences()));
         assert_eq!(does, [(true, false), (true, false), (true, true), (true, true)]);
     }

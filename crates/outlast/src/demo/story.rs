@@ -67,7 +67,7 @@ impl Story {
         self.reader
     }
 
-    /// How long it has been going on.
+    /// Time since the log was created.
     pub(super) fn took(&self) -> Duration {
         self.begun.elapsed()
     }

@@ -12,10 +12,10 @@ use tokio::time::MissedTickBehavior;
 use super::customers::{Customer, Market};
 use crate::shop::order::Order;
 
-/// Orders that may be under way at a time.
+/// Maximum orders in flight.
 const UNDER_WAY_MAX: usize = 64;
 
-/// How many orders come.
+/// The rate and number of orders.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
     /// Orders per second.
@@ -29,7 +29,7 @@ pub(super) async fn trickle(market: Arc<Market>, pace: Pace, mut enough: watch::
     let places = Arc::new(Semaphore::new(UNDER_WAY_MAX));
     let mut customers = JoinSet::new();
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / pace.rate);
-    // After an outage orders come at the old pace, not all at once.
+    // After an outage, resume at the same rate instead of in a burst.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in 1.. {
         ticks.tick().await;

@@ -12,13 +12,13 @@ use crate::cli::Form;
 use crate::failed::Exit;
 use crate::shop::verify::Findings;
 
-/// How long anybody may have to wait for an answer after a fault.
+/// Longest acceptable wait for a response after a fault.
 const OUTAGE_MAX: Duration = Duration::from_secs(15);
 
-/// How long no order may be finished after a fault.
+/// Longest acceptable time without a finished order after a fault.
 const STANDSTILL_MAX: Duration = Duration::from_secs(30);
 
-/// Everything the verdict is made of.
+/// The measurements behind the verdict.
 #[derive(Debug)]
 pub(super) struct Verdict {
     pub(super) findings: Findings,
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn all_finished_and_nothing_twice_passes() {
+    fn run_passes_if_every_order_finished_exactly_once() {
         assert_eq!(verdict().exit(), Exit::Done);
         let table = verdict().text(Form::Table);
         assert!(
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_that_does_not_come_home_does_not_pass() {
+    fn failed_failback_does_not_pass() {
         let away = Verdict { homecomings: Homecomings { home: 1, away: 1 }, ..verdict() };
         assert_eq!(away.exit(), Exit::NotPassed);
     }

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_fills_a_screen_is_cut_and_says_how_to_get_all() {
+    fn oversized_value_is_truncated_with_a_hint() {
         let whole = "ä".repeat(LETTERS_MAX);
         assert_eq!(value(&Value::from(whole.as_str())), whole);
         let cut = value(&Value::from(whole.clone() + "ä"));
@@ -103,14 +103,14 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_while_a_command_waits_is_in_the_past() {
+    fn time_reached_during_a_wait_is_shown_as_past() {
         let look = Look { form: crate::cli::Form::Table, is_utc: false, now: None };
         let ended = jiff::Timestamp::now().to_string();
         assert!(!time(&ended, &look).starts_with("in "));
     }
 
     #[test]
-    fn long_values_are_cut_by_letters() {
+    fn long_values_are_truncated_by_characters() {
         assert_eq!(short(&Value::from("äöüäöü"), 4), "äöü…");
         assert_eq!(short(&Value::from("abcd"), 4), "abcd");
     }

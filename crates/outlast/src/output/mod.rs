@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn one_thing_has_every_form() {
+    fn single_item_prints_in_every_format() {
         let item = instance("a", "2026-11-21T09:00:00Z", r#""x""#);
         let text = |form| format_item(&item, COLUMNS, &look(form));
         assert_eq!(text(Form::Table), "id   a\nage  1h\n");
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn no_form_has_control_characters_of_a_caller() {
+    fn no_format_prints_user_control_characters() {
         let list = Document::list("things", vec![instance("a\u{1b}[31m\n", "", "null")]);
         for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
             let text = format_list(&list.json, &list, COLUMNS, &look(form));

@@ -1,6 +1,6 @@
-//! Lays out tables: columns two spaces apart, no lines, nothing at the end of a line.
+//! Lays out tables with two spaces between columns, no borders and no trailing whitespace.
 //!
-//! The same on a terminal and off it, so that what one sees is what `grep` and `awk` see.
+//! The layout is the same with or without a terminal, so `grep` and `awk` see what the user sees.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};

@@ -10,11 +10,11 @@ use std::time::Duration;
 use outlast_sdk::{ActivityContext, Context, Event, Failure, Retry, Worker, activity, all, orchestration};
 use serde::{Deserialize, Serialize};
 
-/// The event that the warehouse raises, with the name of who packed.
+/// The event that the warehouse raises, with the packer's name.
 pub(crate) const PACKED: Event<String> = Event::new("packed");
 /// How long an ordinary order may wait for its packing.
 const PACK_PATIENCE: Duration = Duration::from_secs(24 * 3600);
-/// How long an order waits that nobody will pack.
+/// Packing timeout of an order that is never packed.
 const PACK_PATIENCE_SHORT: Duration = Duration::from_millis(1500);
 
 /// What a customer orders.
@@ -52,7 +52,7 @@ impl Order {
         format!("order-{:04}", self.number)
     }
 
-    /// How often the bank is busy before it takes the charge.
+    /// The number of failed attempts before the bank accepts the charge.
     pub(crate) fn charge_failures(&self) -> u32 {
         match self.number % 10 {
             3 => 1,
@@ -66,7 +66,7 @@ impl Order {
         self.number % 10 != 9
     }
 
-    /// What must come out, whatever happens to the server.
+    /// The expected receipt, regardless of server faults.
     pub(crate) fn receipt(&self) -> Receipt {
         let packed_by = if self.is_packed() { packer(self.number) } else { "nobody in time".to_owned() };
         Receipt {
@@ -80,7 +80,7 @@ impl Order {
     }
 }
 
-/// Who packs the order, which is the data of the event.
+/// The packer's name, which is the event's data.
 pub(crate) fn packer(number: u32) -> String {
     ["ann", "bob", "cem"][usize::try_from(number % 3).unwrap_or(0)].to_owned()
 }
@@ -97,7 +97,7 @@ fn mail(number: u32) -> String {
     format!("order {number} is on its way")
 }
 
-/// Why the bank does not take a charge.
+/// Why the bank rejects a charge.
 #[derive(Debug, thiserror::Error, Failure)]
 pub(crate) enum Bank {
     #[error("the bank is busy: try again, this was attempt {attempt}")]
@@ -122,7 +122,7 @@ pub(crate) async fn fulfil(ctx: Context, order: Order) -> Result<Receipt, Failur
     Ok(Receipt { order: order.number, reservation, payment, packed_by, parcels, mail })
 }
 
-/// The child: all parcels at once.
+/// The sub-orchestration, which ships all parcels in parallel.
 #[orchestration(name = "ship-order")]
 async fn ship(ctx: Context, order: Order) -> Result<Vec<String>, Failure> {
     let parcels = (1..=order.parcels).map(|parcel| ctx.call(ship_parcel, (order.number, parcel)));
@@ -164,25 +164,25 @@ async fn send_mail(ctx: ActivityContext, order: Order) -> Result<String, Failure
     Ok(mail(order.number))
 }
 
-/// Notes that the step is run. Real work takes time, in which a server can die.
+/// Records the activity run. Like real work, it takes time, during which a server can die.
 async fn visit(ctx: &ActivityContext) {
     ctx.resource::<Shared>().lock().unwrap_or_else(PoisonError::into_inner).visit(ctx);
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
-/// The outside world: what was really done, however often it was asked for.
+/// The simulated external systems, which record the actual side effects.
 #[derive(Debug, Default)]
 pub(crate) struct World {
-    /// Charges that the bank has booked, by idempotency key: asking twice with one key books once.
+    /// Charges booked by the bank, deduplicated by idempotency key.
     booked: BTreeMap<String, u32>,
-    /// How often activities were run with a key they had been run with before.
+    /// Activity runs whose idempotency key was seen before.
     repeated: u32,
     seen: BTreeMap<(String, i32), ()>,
-    /// From which region the last step of an order was taken.
+    /// The region that ran each order's last step.
     mailed: BTreeMap<u32, usize>,
 }
 
-/// Where a worker is.
+/// A worker's region.
 #[derive(Debug)]
 struct Region(usize);
 
@@ -199,12 +199,12 @@ impl World {
         books.values().filter(|count| **count > 1).count()
     }
 
-    /// How many orders a region has brought to their end.
+    /// The number of orders that a region has finished.
     pub(crate) fn mailed_from(&self, region: usize) -> usize {
         self.mailed.values().filter(|from| **from == region).count()
     }
 
-    /// How often a step was run again although it had run before.
+    /// The number of repeated activity runs.
     pub(crate) fn repeated(&self) -> u32 {
         self.repeated
     }
@@ -217,7 +217,7 @@ impl World {
     }
 }
 
-/// A worker that knows the sample, in a region.
+/// A worker in `region` with the sample registered.
 pub(crate) fn worker(address: &str, region: usize, world: &Shared) -> Worker {
     Worker::new(address)
         .activities_max(64)
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bank_that_books_one_key_twice_has_charged_once() {
+    fn repeated_idempotency_key_charges_once() {
         let mut world = World::default();
         world.booked.insert("a:1".to_owned(), 1);
         world.booked.insert("a:1".to_owned(), 1);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn hundred_orders_meet_every_case() {
+    fn hundred_orders_cover_every_case() {
         let orders: Vec<Order> = (1..=100).map(Order::new).collect();
         for failures in 0..=2 {
             assert!(orders.iter().any(|order| order.charge_failures() == failures));

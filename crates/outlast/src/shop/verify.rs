@@ -6,7 +6,7 @@ use outlast_sdk::{Error, Instance, Signature, Status, Step};
 
 use super::order::{Order, Receipt, charge};
 
-/// What has become of an order, as its customer knows it.
+/// An order's outcome, as its customer sees it.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// The start was never acknowledged.
@@ -17,7 +17,7 @@ pub(crate) enum Outcome {
     Ended(Box<Instance>, Vec<Step>),
 }
 
-/// What was found over all orders.
+/// The check results for all orders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
     pub(crate) orders: usize,
@@ -33,7 +33,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Looks at one order.
+    /// Checks one order.
     pub(crate) fn add(&mut self, order: &Order, outcome: &Outcome) {
         self.orders += 1;
         let id = order.id();
@@ -53,7 +53,7 @@ impl Findings {
         }
     }
 
-    /// Looks at an order that had ended, when all faults are over.
+    /// Rechecks a finished order after all faults have ended.
     pub(crate) fn add_again(&mut self, order: &Order, found: Result<Option<Instance>, Error>) {
         let why = match found {
             Ok(Some(instance)) if instance.status.is_final() => return,
@@ -83,7 +83,7 @@ fn check_result(order: &Order, instance: &Instance) -> Result<(), String> {
     }
 }
 
-/// How often tasks of the name have a result in the history.
+/// The number of completed tasks with this name in the history.
 fn completed(history: &[Step], name: &str) -> usize {
     let scheduled =
         history.iter().filter(|step| step.kind == "TaskScheduled" && step.name.as_deref() == Some(name));
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_that_had_ended_and_is_gone_is_lost() {
+    fn finished_order_that_disappears_counts_as_lost() {
         let mut findings = Findings { orders: 1, finished: 1, ..Findings::default() };
         findings.add_again(&Order::new(7), Ok(None));
         assert_eq!(

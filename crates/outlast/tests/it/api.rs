@@ -1,8 +1,7 @@
-//! Both HTTP APIs against their own descriptions: generated requests, well-formed and malformed.
+//! Tests both HTTP APIs against their OpenAPI documents with generated valid and malformed requests.
 //!
-//! Not here: what may be answered beyond the description, and what the generated requests ask about, which
-//! `tests/sdk/api/schemathesis.toml` says with the reasons. Schemathesis reads the OpenAPI document that the
-//! server gives, so that what is tried is what users are told. The seed is fixed.
+//! Schemathesis reads the document that the server serves to users, and uses a fixed seed.
+//! `tests/sdk/api/schemathesis.toml` lists and justifies the additional allowed responses and the requests' targets.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,19 +18,18 @@ use crate::server::{Server, dev};
 
 const ANY_PORT: &str = "127.0.0.1:0";
 const SEED: &str = "20261121";
-/// Requests for each operation, in each phase that makes them up: what bounds the time, because a
-/// limit in seconds would try other requests on each machine.
+/// Requests per operation in each generating phase. A time limit would test different requests on each machine.
 const EXAMPLES: &str = "8";
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Making up thousands of requests is work for minutes where other tests have the cores.
+/// Generating thousands of requests takes minutes while other tests use the cores.
 const GENERATING: Duration = Duration::from_secs(1_200);
-/// Seconds after which a request hangs. No measure of speed: one of them creates a hub of hundreds of partitions, which
-/// takes thousands of syncs on a disk that other tests use too.
+/// Seconds after which a request counts as hung. It is generous because creating a hub with hundreds of partitions
+/// takes thousands of syncs on a shared disk.
 const HANGS_AFTER: &str = "120";
-/// Of some hundred requests about instances.
+/// Minimum successes among several hundred instance requests.
 const ANSWERED_WELL_MIN: u64 = 20;
 
-/// An orchestration that has come to what its input says.
+/// An orchestration that reaches the state named by its input.
 #[orchestration]
 async fn lived(ctx: Context, how: String) -> Result<String, Failure> {
     ctx.set_custom_status(&how);
@@ -60,7 +58,7 @@ impl Counter {
     }
 }
 
-/// What generated requests ask about half of the time, by the name of its dictionary.
+/// The values in a Schemathesis dictionary, which half of the generated requests use.
 fn asked_about(dictionary: &str) -> Vec<String> {
     let config = std::fs::read_to_string(sdk().join("api/schemathesis.toml")).expect("the file is there");
     let config: toml::Table = config.parse().expect("it is TOML");
@@ -68,8 +66,8 @@ fn asked_about(dictionary: &str) -> Vec<String> {
     values.iter().map(|value| value.as_str().expect("a text").to_owned()).collect()
 }
 
-/// Instances that have completed, failed, were terminated or suspended, or wait, as their ids say; and an
-/// entity. Nobody works for them any more, so that every run finds the same.
+/// Creates an entity, and completed, failed, terminated, suspended and waiting instances named after their state. No
+/// worker remains, so every run sees the same data.
 async fn live(server: &Server) -> Result<(), outlast_sdk::Error> {
     let worker = Worker::new(server.grpc()).orchestration(lived).activity(spoken).entity::<Counter>();
     let worker = worker.start()?;
@@ -78,7 +76,7 @@ async fn live(server: &Server) -> Result<(), outlast_sdk::Error> {
         let (how, _) = id.split_once('-').expect("a state and a number");
         client.start(lived, how).id(&id).await?;
         let until = std::time::Instant::now() + DEADLINE;
-        // It has set its status with its first turn, and called with the same.
+        // Its first turn both sets its status and makes its call.
         while client.get(&id).await?.is_none_or(|found| found.status == Status::Pending) {
             assert!(std::time::Instant::now() < until, "{id} does not begin");
         }
@@ -101,7 +99,7 @@ async fn live(server: &Server) -> Result<(), outlast_sdk::Error> {
     Ok(())
 }
 
-/// A server with something to ask about, whose waits are short.
+/// A server with test data and short waits.
 fn server(scratch: &Scratch) -> Server {
     let data = scratch.join("data");
     let mut command = dev(&data, ANY_PORT, ANY_PORT);
@@ -118,7 +116,7 @@ fn server(scratch: &Scratch) -> Server {
     server
 }
 
-/// Requests about instances that were answered well, below this path.
+/// The number of successful instance requests below this path.
 fn answered_well(server: &Server, below: &str) -> u64 {
     let route = format!("route=\"{below}instances/{{id}}");
     let is_meant = |line: &&String| {
@@ -136,7 +134,7 @@ fn sdk() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sdk")
 }
 
-/// `place`: where the API and its description are; `instances`: where instances are, below that.
+/// `place` is the path of the API and its document. `instances` is the instance path below it.
 fn holds(place: &str, instances: &str) {
     let scratch = Scratch::new();
     let server = server(&scratch);
@@ -151,19 +149,19 @@ fn holds(place: &str, instances: &str) {
     schemathesis.current_dir(folder);
     let said = Program::start(&mut schemathesis).may_take(GENERATING).succeeded();
     assert!(said.contains("No issues found"), "{said}");
-    // Whatever was asked of it, it is still there.
+    // The server has survived all requests.
     server.ask(&["status"]);
-    // It was asked about instances that are there, not only about made-up ones.
+    // The requests hit existing instances, not only invented ids.
     let well = answered_well(&server, &format!("{place}{instances}"));
     assert!(well >= ANSWERED_WELL_MIN, "only {well} requests about instances were answered well");
 }
 
 #[test]
-fn our_own_api_is_as_it_is_described() {
+fn admin_api_matches_its_openapi_document() {
     holds("/api/v1/", "hubs/{hub}/");
 }
 
 #[test]
-fn the_api_of_durable_functions_is_as_it_is_described() {
+fn durable_functions_api_matches_its_openapi_document() {
     holds("/runtime/webhooks/durabletask/", "");
 }

@@ -1,7 +1,7 @@
-//! A disk that gives back other bytes than it was given.
+//! Tests disk corruption.
 //!
-//! Not here: a disk that is full (`namespaces`), and power cuts and torn writes, which the simulation makes by the
-//! thousand. These tests show that the real server, on a real file system, says what is wrong and keeps what it has.
+//! The real server on a real file system must report the problem and preserve its data. `namespaces` covers full disks,
+//! and the simulator covers power cuts and torn writes at scale.
 
 use std::fs::OpenOptions;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -26,8 +26,8 @@ fn flip(path: &Path, position: u64) {
     file.write_all(&[byte[0] ^ 1]).expect("the log can be written");
 }
 
-/// The log's file that holds most, and where its last byte that is not zero is: segments are
-/// reserved ahead, so what follows is not yet written.
+/// The fullest WAL segment and the offset of its last non-zero byte. Segments are preallocated, so the rest is
+/// unwritten.
 fn fullest_segment(data: &Path) -> (PathBuf, u64) {
     let mut fullest = (PathBuf::new(), 0);
     for entry in std::fs::read_dir(data.join("log")).expect("there is a log") {
@@ -60,13 +60,13 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     let advice = Program::start(outlast().args(["doctor", "--data"]).arg(&data)).failed_with(NOT_PASSED);
     assert!(advice.contains(&name) && advice.contains("position"), "{advice}");
     assert!(advice.contains("outlast cluster restore"), "{advice}");
-    // Looking changes nothing: the bit flipped back, all is well.
+    // Inspection changed nothing, so flipping the bit back repairs the WAL.
     flip(&segment, used / 2);
     Server::start(&data).ask(&["status"]);
 }
 
 #[test]
-fn a_node_whose_log_was_removed_acknowledges_nothing_more_and_says_why() {
+fn node_whose_wal_was_removed_stops_acknowledging_and_reports_why() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let server = Server::start_with(&data, &[("OUTLAST_HUBS__PARTITIONS", "1")]);
@@ -115,14 +115,14 @@ fn a_table_file_that_is_replaced_under_a_node_stops_its_partition_and_loses_noth
 }
 
 #[test]
-fn a_node_alone_goes_on_when_told_to_salvage_a_log_that_has_lost_nothing_it_needs() {
+fn single_node_resumes_after_salvaging_a_wal_with_only_obsolete_records_corrupt() {
     const SETTINGS: &[(&str, &str)] =
         &[("OUTLAST_HUBS__PARTITIONS", "1"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let mut server = Server::start_with(&data, SETTINGS);
     server.ask(&["instance", "start", "order", "--id", "whose-record-rots"]);
-    // Whatever was written along with that is not the last of its kind.
+    // Supersede the other records that were written with that start.
     server.ask(&["hub", "create", "another"]);
     server.ask(&["instance", "start", "order", "--id", "later"]);
     until_it_is(
@@ -148,7 +148,7 @@ fn a_node_alone_goes_on_when_told_to_salvage_a_log_that_has_lost_nothing_it_need
 }
 
 #[test]
-fn a_torn_last_write_is_no_corruption() {
+fn torn_last_write_is_not_corruption() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let server = Server::start(&data);
@@ -166,7 +166,7 @@ fn a_torn_last_write_is_no_corruption() {
     Server::start(&data).ask(&["status"]);
 }
 
-/// What a kill leaves between naming a segment and its first write.
+/// Simulates a kill between naming a segment and its first write.
 fn begin_a_segment(data: &Path) {
     let files = std::fs::read_dir(data.join("log")).expect("there is a log");
     let ordinals = files.filter_map(|file| file.ok()?.path().file_stem()?.to_str()?.parse::<u64>().ok());
@@ -175,7 +175,7 @@ fn begin_a_segment(data: &Path) {
 }
 
 #[test]
-fn two_nodes_go_on_without_the_third_once_a_person_has_ended_the_doubt_of_one() {
+fn two_of_three_nodes_resume_once_an_operator_force_ends_recovery_on_one() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.ask(0, &["instance", "start", "order", "--id", "before"]);

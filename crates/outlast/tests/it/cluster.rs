@@ -1,8 +1,7 @@
-//! Three real nodes: one that others join with a token, a worker and a client at nodes that live on, and
-//! nodes that are killed, stopped and brought back in the middle.
+//! Tests three real nodes joined by token. Nodes are killed, stopped and restarted while a worker and a client use the
+//! survivors.
 //!
-//! Not here: what an order does and how it is judged (`tests/sdk/python/orders.py`), and links between nodes
-//! that are cut (`links`).
+//! The workload and its checks are in `tests/sdk/python/orders.py`. `links` covers network partitions.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -19,10 +18,10 @@ use crate::server::{Server, Settings, UNAVAILABLE, outlast};
 use crate::until::{until, until_it_is};
 
 pub(crate) const ORDERS: usize = 200;
-/// The hub of a node that was alone.
+/// The hub created while the first node was standalone.
 const ATTIC: &str = "attic";
 
-/// Nodes of one cluster, by their place in the list; a node that is down has no server.
+/// The nodes of a cluster, by index. A node that is down has no server.
 pub(crate) struct Cluster {
     scratch: Scratch,
     pub(crate) nodes: Vec<Node>,
@@ -39,14 +38,14 @@ pub(crate) struct Node {
     server: Option<Server>,
 }
 
-/// Where a node is in its network.
+/// A node's network location.
 #[derive(Clone)]
 pub(crate) struct Reached {
-    /// Where others reach it.
+    /// The address that peers dial.
     pub(crate) address: String,
-    /// The proxy through which it reaches them, if it does not do so straight.
+    /// The proxy for its outgoing peer connections, if any.
     pub(crate) proxy: Option<String>,
-    /// What it runs on.
+    /// The host that it runs on.
     pub(crate) host: Host,
 }
 
@@ -55,26 +54,25 @@ fn straight() -> Reached {
     Reached { address: free(), proxy: None, host: Host::default() }
 }
 
-/// What a node is told of sites.
+/// A node's site settings.
 #[derive(Clone)]
 struct Site {
-    /// Where it says it is.
+    /// The node's site.
     name: &'static str,
-    /// Whom it tells of events.
+    /// The webhook URL for events.
     events: String,
-    /// After how much silence a site is gone.
+    /// The failure timeout of a site.
     silence_max: &'static str,
     /// Whether its node is a witness.
     witness: &'static str,
 }
 
-/// An address that nobody listens on, and that stays free while a node is down: below the ports that the
-/// system gives away by itself.
+/// A free address that stays free while a node is down, because its port is below the ephemeral range.
 pub(crate) fn free() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 500 * 20;
     let mut ports = (0..10_000).map(|_| 20_000 + (first + TAKEN.fetch_add(1, Ordering::Relaxed)) % 10_000);
-    // Not by listening: a child that another test starts meanwhile would hold the port until it runs its program.
+    // Do not probe by binding: a child forked by another test would hold the port until its exec.
     let free = ports.find(|port| TcpStream::connect(format!("127.0.0.1:{port}")).is_err());
     format!("127.0.0.1:{}", free.expect("there is a free port"))
 }
@@ -85,7 +83,7 @@ impl Node {
         self.start_as(outlast(), arguments);
     }
 
-    /// The same, as this binary.
+    /// Like `start`, with this binary.
     pub(crate) fn start_as(&mut self, mut command: Command, arguments: &[&str]) {
         command.arg("serve").arg("--data").arg(&self.data).args(arguments);
         command.envs([("OUTLAST_GRPC__LISTEN", &self.grpc[..]), ("OUTLAST_HTTP__LISTEN", &self.http[..])]);
@@ -114,12 +112,12 @@ impl Node {
         self.server.as_ref().expect("the node runs")
     }
 
-    /// What it has logged since it was started.
+    /// The node's log since its last start.
     pub(crate) fn log(&mut self) -> String {
         self.server.as_mut().expect("the node runs").log()
     }
 
-    /// Where it listens for the others.
+    /// The address of its peer listener.
     pub(crate) fn peers(&self) -> Option<SocketAddr> {
         self.server().peers()
     }
@@ -140,18 +138,18 @@ impl Node {
 }
 
 impl Cluster {
-    /// A cluster of three, all of which hold replicas of everything that the first has had.
+    /// A three-node cluster that replicates all of the first node's data.
     fn of_three() -> Self {
         Self::start([straight(), straight(), straight()], &[], |_, _| {})
     }
 
-    /// The same, with more settings.
+    /// Like `of_three`, with more settings.
     pub(crate) fn of_three_with(settings: Settings) -> Self {
         let nodes = [straight(), straight(), straight()];
         Self::start_at(nodes, ([None, None, None], settings), |_, _| {})
     }
 
-    /// A node for each of these settings, and no task hub but the one that the first has had.
+    /// One node per settings entry, with only the first node's original task hub.
     pub(crate) fn of_each(settings: &[Settings]) -> Self {
         let mut cluster = Self { scratch: Scratch::new(), nodes: Vec::new(), settings: &[] };
         settings.iter().for_each(|settings| cluster.add_with(settings));
@@ -159,20 +157,19 @@ impl Cluster {
         cluster
     }
 
-    /// One more node, with these settings.
+    /// Adds a node with these settings.
     pub(crate) fn add_with(&mut self, settings: Settings) {
         self.settings = settings;
         self.add(straight(), None);
     }
 
-    /// The same, each at a site of its own, which is gone after so much silence; events of `default` are told to a
-    /// receiver.
+    /// Three nodes at separate sites with this failure timeout. Events of `default` are posted to `events`.
     pub(crate) fn of_three_sites(events: &str, silence_max: &'static str) -> Self {
         let nodes = [straight(), straight(), straight()];
         Self::of_three_sites_at(nodes, (events, silence_max), |_, _| {})
     }
 
-    /// The same over a network of their own, see [`Self::start`].
+    /// Like `of_three_sites`, over a custom network; see [`Self::start`].
     pub(crate) fn of_three_sites_at(
         nodes: [Reached; 3],
         signs: (&str, &'static str),
@@ -181,7 +178,7 @@ impl Cluster {
         Self::of_sites(nodes, signs, [("west", "false"), ("east", "false"), ("south", "false")], is_up)
     }
 
-    /// The same, of which the last node is a witness.
+    /// Like `of_three_sites`, but the last node is a witness.
     pub(crate) fn of_two_sites_and_a_witness(events: &str, silence_max: &'static str) -> Self {
         let nodes = [straight(), straight(), straight()];
         let sites = [("west", "false"), ("east", "false"), ("third", "true")];
@@ -201,48 +198,45 @@ impl Cluster {
         cluster
     }
 
-    /// Where workers and clients reach a node.
+    /// A node's gRPC address.
     pub(crate) fn grpc(&self, node: usize) -> String {
         self.nodes[node].server().grpc()
     }
 
-    /// What all nodes that live say to whoever collects metrics.
+    /// The metrics of all live nodes.
     pub(crate) fn metrics(&self) -> Vec<String> {
         self.nodes.iter().filter_map(|node| node.server.as_ref()).flat_map(Server::metrics).collect()
     }
 
-    /// Runs an operator's command against a node; it must succeed.
+    /// Runs a CLI command against a node. It must succeed.
     pub(crate) fn ask(&self, node: usize, arguments: &[&str]) -> Value {
         self.nodes[node].server().ask(arguments)
     }
 
-    /// Runs it again until the answer is as it should be.
+    /// Repeats a command until its output matches.
     pub(crate) fn ask_until(&self, node: usize, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
         self.nodes[node].server().ask_until(arguments, is)
     }
 
-    /// Kills a node.
     pub(crate) fn kill(&mut self, node: usize) {
         self.nodes[node].kill();
     }
 
-    /// Stops a node in an orderly way.
+    /// Stops a node gracefully.
     pub(crate) fn stop(&mut self, node: usize) {
         self.nodes[node].stop();
     }
 
-    /// Starts a node again.
     pub(crate) fn start_again(&mut self, node: usize) {
         self.nodes[node].start(&[]);
     }
 
-    /// Runs an operator's command against a node, which ends with this exit code.
+    /// Runs a CLI command against a node. It must exit with this code.
     pub(crate) fn ask_in_vain(&self, node: usize, arguments: &[&str], code: i32) -> String {
         self.nodes[node].server().outlast(arguments).failed_with(code)
     }
 
-    /// The same, of nodes that are reached so. `is_up` is told each that is up, and where it really listens for the
-    /// others.
+    /// Starts three nodes at these network locations. `is_up` receives each started node and its real peer address.
     pub(crate) fn start(
         reached: [Reached; 3],
         settings: Settings,
@@ -267,7 +261,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until the catalog has three voters too, without which nobody serves for long.
+    /// Waits until the catalog also has three voters. Nodes soon stop serving without it.
     fn can_lose_one(&self) {
         self.ask_until(2, &["cluster", "plan"], |plan| {
             let hubs = plan["hubs"].as_array().cloned().unwrap_or_default();
@@ -275,7 +269,7 @@ impl Cluster {
         });
     }
 
-    /// Waits until all nodes are heard and have their share: a catalog that moves may leave an outcome unknown.
+    /// Waits until all nodes are reachable and balanced, because a catalog move can leave an outcome unknown.
     pub(crate) fn is_at_rest(&self) {
         self.ask_until(2, &["node", "list"], |listed| {
             let all = listed["nodes"].as_array().into_iter().flatten();
@@ -285,7 +279,7 @@ impl Cluster {
         self.can_lose_one();
     }
 
-    /// Runs a command about the cluster in the directory of its first node.
+    /// Runs an `outlast cluster` command on the first node's data directory.
     pub(crate) fn admin(&self, verb: &str, more: &[&str]) -> Value {
         let mut command = outlast();
         command
@@ -296,7 +290,7 @@ impl Cluster {
         serde_json::from_str::<Value>(&said).unwrap_or_else(|error| panic!("{error} in {said}"))
     }
 
-    /// One more node. The first begins alone, with something to keep.
+    /// Adds a node. The first starts standalone, with data that must survive.
     fn add(&mut self, reached: Reached, site: Option<Site>) {
         let name = format!("n{}", self.nodes.len() + 1);
         let data = self.scratch.join(&name);
@@ -316,7 +310,7 @@ impl Cluster {
         node.start(&["--join", token, "--name", &name, "--address", &address]);
     }
 
-    /// Waits until others vote in the place of a node that is lost, as `node` sees it.
+    /// Waits until `node` sees that other voters have replaced the lost node.
     pub(crate) fn has_replaced(&self, lost: &str, node: usize) {
         let is_whole = |partition: &Value| {
             let replicas = partition["replicas"].as_array().cloned().unwrap_or_default();
@@ -333,8 +327,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until the catalog does not count on it either, without which the next loss is one too many. That is the
-    /// last thing that speaks against its removal but for the writes that it may have queued.
+    /// Waits until the catalog no longer needs the lost node either, so that another loss is tolerated. After that,
+    /// only its possibly queued writes block its removal.
     pub(crate) fn does_without(&self, lost: &str, node: usize) {
         self.has_replaced(lost, node);
         until(|| {
@@ -345,7 +339,7 @@ impl Cluster {
         });
     }
 
-    /// Waits until each partition has three voters, as its leader says to the last node.
+    /// Waits until each partition's leader reports three voters to the last node.
     pub(crate) fn has_leaders(&self) {
         let is_whole =
             |partition: &Value| partition["voters"].as_array().is_some_and(|voters| voters.len() == 3);
@@ -357,7 +351,7 @@ impl Cluster {
         }
     }
 
-    /// Has a node lead a partition of `default`, once its replica has the log: until then that is refused.
+    /// Moves leadership of a partition of `default`, retrying until the target replica has caught up.
     pub(crate) fn move_leader(&self, partition: &str, to: &str) {
         self.ask_until(0, &["partition", "show", "default", partition], |shown| {
             shown["replicas"]
@@ -369,7 +363,7 @@ impl Cluster {
         self.ask(0, &["partition", "move-leader", "default", partition, "--to", to]);
     }
 
-    /// Has one node lead all partitions of `default`.
+    /// Moves leadership of all partitions of `default` to one node.
     pub(crate) fn move_leaders(&self, to: &str) {
         let listed = self.ask(0, &["partition", "list", "default"]);
         for partition in 0..listed["partitions"].as_array().expect("a list").len() {
@@ -377,19 +371,19 @@ impl Cluster {
         }
     }
 
-    /// What was there before there was a cluster, as the last node sees it.
+    /// Checks that the last node sees the data from before the cluster was formed.
     fn has_kept(&self) {
         let kept = self.nodes[2].server().ask(&["--hub", ATTIC, "instance", "show", "keepsake"]);
         assert_eq!(kept["status"], "pending", "{kept}");
     }
 }
 
-/// A program of the shop, connected to a node.
+/// The orders program in the given role, connected to a node.
 pub(crate) fn orders(cluster: &Cluster, role: &str, node: usize) -> Command {
     cluster.nodes[node].reached.host.run(orders_at(cluster, role, &cluster.grpc(node)))
 }
 
-/// The same, connected to any address.
+/// Like `orders`, for any address.
 pub(crate) fn orders_at(cluster: &Cluster, role: &str, address: &str) -> Command {
     let mut command = python("orders.py");
     command.args([role, address]).arg(cluster.scratch.join("effects"));
@@ -407,7 +401,7 @@ impl Shop {
         Self::open_with(cluster, orders(cluster, "worker", worker), client, "order")
     }
 
-    /// The same, with this worker and ids that begin so.
+    /// Like `open`, with this worker and id prefix.
     pub(crate) fn open_with(cluster: &Cluster, mut worker: Command, client: usize, prefix: &str) -> Self {
         let effects = cluster.scratch.join("effects");
         std::fs::write(&effects, "").expect("the scratch directory can be written to");
@@ -416,12 +410,12 @@ impl Shop {
         Self { worker, client }
     }
 
-    /// Waits for the client's verdict, which must be a good one.
+    /// Waits for the client's verdict, which must pass.
     pub(crate) fn close(self) {
         assert_eq!(self.judge(), Value::Array(Vec::new()), "the client's node lived");
     }
 
-    /// The same, but calls may have failed and been made again: how they did.
+    /// Like `close`, but tolerates retried calls and returns their errors.
     pub(crate) fn judge(mut self) -> Value {
         let verdict = self.client.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
         assert_eq!(verdict["wrong"], Value::Array(Vec::new()), "{verdict}");
@@ -433,7 +427,7 @@ impl Shop {
 }
 
 #[test]
-fn orders_go_on_when_nodes_are_killed_and_come_back() {
+fn orders_continue_through_node_kills_and_restarts() {
     let mut cluster = Cluster::of_three();
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -450,7 +444,7 @@ fn orders_go_on_when_nodes_are_killed_and_come_back() {
 }
 
 #[test]
-fn a_node_that_is_gone_for_good_is_replaced_and_the_next_loss_is_survived() {
+fn permanently_lost_node_is_replaced_and_the_next_loss_is_survived() {
     let mut cluster = Cluster::of_three();
     cluster.add(straight(), None);
     let mut shop = Shop::open(&cluster, (1, 1));
@@ -469,7 +463,7 @@ fn a_node_that_is_gone_for_good_is_replaced_and_the_next_loss_is_survived() {
 }
 
 #[test]
-fn a_node_that_is_told_to_stop_hands_over_and_nobody_sees_an_error() {
+fn graceful_stop_transfers_leadership_without_client_errors() {
     let mut cluster = Cluster::of_three();
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -480,7 +474,7 @@ fn a_node_that_is_told_to_stop_hands_over_and_nobody_sees_an_error() {
 }
 
 #[test]
-fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
+fn lone_survivor_reports_it_promptly_and_resumes_when_a_peer_returns() {
     let mut cluster = Cluster::of_three();
     cluster.ask_until(2, &["status"], |status| status["ready"] == true);
     cluster.nodes[0].kill();
@@ -497,7 +491,7 @@ fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
         let status = alone.status();
         let took = asked.elapsed();
         assert!(took < Duration::from_secs(5), "the status took {took:?}");
-        // It may still be taking in what the catalog said last.
+        // The node may still be applying the latest catalog update.
         (is_told(&codes(&status)) && status["hubs"][1]["name"] == "default").then_some(status)
     });
     let status = told.expect("it is said that nobody leads, beside the hubs that were heard of");
@@ -511,7 +505,7 @@ fn a_node_that_is_left_alone_says_so_soon_and_goes_on_when_another_is_back() {
 }
 
 #[test]
-fn what_is_asked_of_a_node_that_is_left_alone_outlives_it_and_happens_once() {
+fn writes_queued_on_a_lone_survivor_outlive_its_restart_and_apply_once() {
     let mut cluster = Cluster::of_three();
     cluster.kill(0);
     cluster.kill(1);
@@ -530,20 +524,20 @@ fn what_is_asked_of_a_node_that_is_left_alone_outlives_it_and_happens_once() {
         all.map(|write| write["state"].as_str().expect("a word").to_owned()).collect()
     };
     assert_eq!(states(&cluster), ["waiting"; 3]);
-    // Gauges are set from when it has opened its hubs.
+    // Gauges are set only after the node has opened its hubs.
     until_it_is(|| cluster.metrics(), |lines| lines.iter().any(|line| line == "outlast_writes_queued 3"));
     cluster.start_again(0);
     cluster.start_again(1);
     until_it_is(|| states(&cluster), |states| *states == ["done"; 3]);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     let worker = runtime.block_on(crate::rust::worker(cluster.nodes[0].server(), "default"));
-    // It ends when it has counted to 10: an event that came twice would take it further.
+    // The instance ends at a count of 10, which a duplicate event would exceed.
     let ended = cluster.ask(0, &["instance", "wait", "late"]);
     assert_eq!((&ended["status"], &ended["output"]), (&"completed".into(), &10.into()), "{ended}");
     runtime.block_on(worker.stop());
 }
 
-/// Its replicas have nowhere to go. Who insists can take that back.
+/// With three nodes, replicas have no destination. A drain must be forced, and can be undone.
 fn none_of_three_is_taken_out(cluster: &Cluster) {
     let listed = cluster.ask(1, &["node", "list"]);
     assert_eq!(listed["nodes"].as_array().map(Vec::len), Some(3), "{listed}");
@@ -557,7 +551,7 @@ fn none_of_three_is_taken_out(cluster: &Cluster) {
 }
 
 #[test]
-fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
+fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
     let mut cluster = Cluster::of_three();
     none_of_three_is_taken_out(&cluster);
     cluster.add(straight(), None);
@@ -567,7 +561,7 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
         let names = replicas.filter_map(|replica| replica["node_name"].as_str().map(str::to_owned));
         (names.collect(), partition)
     };
-    // While replicas change because of the new node it is refused, and tried again.
+    // Retry changes that are rejected while replicas move to the new node.
     let change = |arguments: &dyn Fn(&[String]) -> Vec<String>| {
         until(|| {
             let arguments = arguments(&shown().0);
@@ -578,7 +572,7 @@ fn an_operator_moves_a_replica_has_one_made_anew_and_takes_a_node_out() {
                 return Ok(shown());
             }
             let said = asked.transcript();
-            // Nor is anything changed while the catalog does not answer.
+            // An unavailable catalog also means that nothing was changed.
             assert!(said.contains("OL-2086") || status.code() == Some(UNAVAILABLE), "{said}");
             Err(said)
         })

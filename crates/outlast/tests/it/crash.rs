@@ -1,9 +1,7 @@
-//! The main job: orders in flight, the server killed in the middle, every acknowledged order
-//! finished once.
+//! The core guarantee: every acknowledged order finishes exactly once although the server is killed.
 //!
-//! Not here: what an order does and how it is judged (`tests/sdk/python/orders.py`). The client makes
-//! a call again whose answer was lost; what it saw acknowledged must finish, each recorded result
-//! must be one that a run of the activity gave, and nothing may be recorded twice.
+//! The workload is `tests/sdk/python/orders.py`. Its client retries calls whose response was lost. Acknowledged orders
+//! must finish, each recorded result must come from a run of the activity, and nothing may be recorded twice.
 
 use std::process::Command;
 
@@ -42,12 +40,12 @@ impl Shop {
         Self { scratch, server, worker, client }
     }
 
-    /// Waits for the client's verdict, which must be a good one.
+    /// Waits for the client's verdict, which must pass.
     fn close(&mut self) {
         let verdict = self.client.wait_for("the verdict", |line| serde_json::from_str::<Value>(line).ok());
         assert_eq!(verdict["wrong"], Value::Array(Vec::new()), "{verdict}");
         assert_eq!(verdict["orders"], ORDERS, "{verdict}");
-        // Five activities an order; how many ran again depends on the moment of the kill.
+        // Five activities per order. The number of reruns depends on the timing of the kill.
         assert_eq!(verdict["activities"], 5 * ORDERS, "{verdict}");
         self.worker.close_stdin();
     }
@@ -76,7 +74,7 @@ fn orders_survive_two_kills_of_the_server_with_a_python_worker() {
 #[test]
 fn orders_survive_two_kills_of_the_server_with_a_javascript_worker() {
     let mut shop = Shop::open(javascript_worker);
-    // This SDK comes back from a lost connection, but gives up if its very first call finds nobody.
+    // This SDK reconnects after a lost connection, but gives up if its first call fails.
     shop.worker.wait_for_lines(1, "ran");
     shop.client.wait_for_lines(ORDERS / 3, "acknowledged");
     shop.server.kill_and_restart();
@@ -104,7 +102,7 @@ fn orders_survive_kills_in_quick_succession() {
 }
 
 #[test]
-fn the_start_and_the_end_of_each_order_are_told_in_order_across_kills() {
+fn start_and_end_events_are_delivered_in_order_across_kills() {
     let mut receiver = Receiver::start();
     let settings = vec![
         ("OUTLAST_EVENTS__MAIL__HUB", "default"),
@@ -113,7 +111,7 @@ fn the_start_and_the_end_of_each_order_are_told_in_order_across_kills() {
     ];
     let scratch = Scratch::new();
     let server = Server::start_with(&scratch.join("data"), settings.leak());
-    // Events are kept from when on their partition knows of the subscription.
+    // A partition retains events only once it knows the subscription.
     server.ask(&["hub", "create", "default", "--partitions", "1"]);
     until_it_is(|| server.outlast(&["events", "subscriptions"]).ended(), |status| status.success());
     let mut shop = Shop::at(scratch, server, python_worker);
@@ -142,7 +140,7 @@ fn orders_survive_the_death_of_their_worker() {
 }
 
 #[test]
-fn a_server_told_to_stop_drains_and_loses_nothing() {
+fn graceful_stop_drains_and_loses_nothing() {
     let mut shop = Shop::open(python_worker);
     shop.client.wait_for_lines(ORDERS / 3, "acknowledged");
     let status = shop.server.stop();

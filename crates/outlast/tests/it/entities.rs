@@ -1,7 +1,6 @@
-//! Entities as users of the published Python SDK know them, and a bank on entities over a server that
-//! is killed.
+//! Tests entities with the published Python SDK, including a bank workload across server kills.
 //!
-//! Not here: the scenarios and the bank, which are `tests/sdk/python/entities.py`.
+//! The scenarios and the bank are in `tests/sdk/python/entities.py`.
 
 use serde_json::Value;
 
@@ -41,7 +40,7 @@ fn every_scenario_runs_on_the_older_form_of_batches_too() {
 }
 
 #[test]
-fn an_entitys_start_replaces_a_finished_instance_only_if_told_to_and_a_dropped_one_is_logged() {
+fn entity_start_replaces_a_finished_instance_only_if_configured_and_a_drop_is_logged() {
     const IN_ORDER: (&str, &str) = ("OUTLAST_HUBS__PARTITIONS", "1");
     let replacing: Settings = &[IN_ORDER, ("OUTLAST_HUBS__ID_REUSE_POLICY", "replace_finished")];
     for (settings, outputs) in [(replacing, "outputs [1, 3]"), (&[IN_ORDER], "outputs [1, 1]")] {

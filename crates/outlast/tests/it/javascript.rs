@@ -1,6 +1,6 @@
-//! The published JavaScript SDK against the real server, one scenario a test.
+//! Tests the published JavaScript SDK against the real server, one scenario per test.
 //!
-//! Not here: the scenarios, which are `tests/sdk/js/scenarios.mjs`.
+//! The scenarios are in `tests/sdk/js/scenarios.mjs`.
 
 use crate::scenarios::scenarios;
 

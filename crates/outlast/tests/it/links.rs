@@ -1,9 +1,7 @@
-//! Links between the nodes of a cluster that are cut in the middle of work: both ways, one way, and all links
-//! of a region.
+//! Tests network partitions under load: two-way, one-way, and of a whole region.
 //!
-//! Not here: nodes that die (`cluster`), and how a link is cut (`net`, which is the demo's). A node that is
-//! cut off lives on: what it leads must go on elsewhere, it shows what it has, and it must do no harm when it is
-//! heard again.
+//! An isolated node keeps running. Its leaders must move elsewhere, it must serve its local data, and it must do no
+//! harm when it reconnects. Links are cut with the demo's `net`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,17 +17,17 @@ use crate::program::{Program, python};
 use crate::server::Settings;
 use outlast::net::Net;
 
-/// The port at which others reach a node, in the network between them.
+/// The peer port in the emulated network.
 const PEERS: u16 = 4003;
 const DELAY: Duration = Duration::from_millis(5);
-/// A node has no right to serve any more when it has been cut off for 5 s.
+/// The node lease expires after 5 s of isolation.
 const LAPSES: Settings = &[
     ("OUTLAST_SERVING__LEASE", "4s"),
     ("OUTLAST_SERVING__RENEW", "400ms"),
     ("OUTLAST_SERVING__MARGIN", "40ms"),
 ];
 
-/// A network of three hosts between which bytes take so long, and how their nodes reach each other in it.
+/// A network of three hosts with this latency, and their nodes' locations in it.
 pub(crate) fn three_hosts(runtime: &Runtime, delay: Duration) -> (Arc<Net>, [Reached; 3]) {
     let names = ["n1", "n2", "n3"];
     let delay = |from, to| if from == to { Duration::ZERO } else { delay };
@@ -43,7 +41,7 @@ pub(crate) fn three_hosts(runtime: &Runtime, delay: Duration) -> (Arc<Net>, [Rea
     (net, reached)
 }
 
-/// Takes note of where a node listens for the others.
+/// Returns a callback that registers a node's peer address.
 pub(crate) fn offering(net: &Arc<Net>) -> impl Fn(usize, Option<SocketAddr>) + use<> {
     let net = Arc::clone(net);
     move |node, listens| {
@@ -52,8 +50,7 @@ pub(crate) fn offering(net: &Arc<Net>) -> impl Fn(usize, Option<SocketAddr>) + u
     }
 }
 
-/// Lets some orders come while the network is whole, some while it is not, and the rest afterwards, to a
-/// worker at one node and from a client at another.
+/// Runs orders before, during and after a partition, with the worker and the client at different nodes.
 fn check((worker, client): (usize, usize), cut: impl Fn(&Net, bool)) {
     let (runtime, net, cluster) = connected(&[]);
     let mut shop = Shop::open(&cluster, (worker, client));
@@ -76,7 +73,7 @@ fn connected(settings: Settings) -> (Runtime, Arc<Net>, Cluster) {
 }
 
 #[test]
-fn orders_go_on_between_two_nodes_that_do_not_hear_each_other() {
+fn orders_continue_between_two_nodes_partitioned_from_each_other() {
     check((0, 1), |net, is_cut| {
         net.cut(0, 1, is_cut);
         net.cut(1, 0, is_cut);
@@ -84,17 +81,17 @@ fn orders_go_on_between_two_nodes_that_do_not_hear_each_other() {
 }
 
 #[test]
-fn orders_go_on_when_one_node_is_not_heard_by_another_that_it_hears() {
+fn orders_continue_through_a_one_way_partition() {
     check((0, 1), |net, is_cut| net.cut(0, 1, is_cut));
 }
 
 #[test]
-fn orders_go_on_when_a_region_is_cut_off_and_comes_back() {
+fn orders_continue_when_a_region_is_isolated_and_returns() {
     check((2, 2), |net, is_cut| net.isolate(&[0], is_cut));
 }
 
 #[test]
-fn a_node_that_is_cut_off_sends_its_workers_back_to_their_balancer() {
+fn isolated_node_disconnects_its_workers_so_their_balancer_reroutes() {
     let (runtime, net, cluster) = connected(LAPSES);
     let _within = runtime.enter();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("loopback is there");
@@ -115,13 +112,13 @@ fn a_node_that_is_cut_off_sends_its_workers_back_to_their_balancer() {
     shop.close();
 }
 
-/// What an instance is at a node that is not to ask others, once `wanted` is so.
+/// Repeats a local read of an instance until it satisfies `wanted`.
 fn seen(cluster: &Cluster, node: usize, more: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
     cluster.ask_until(node, &[&["instance", "list", "--local"], more].concat(), wanted)
 }
 
 #[test]
-fn a_node_that_is_cut_off_shows_what_it_has_and_how_old_that_is() {
+fn isolated_node_serves_stale_reads_with_their_age() {
     let (_runtime, net, cluster) = connected(LAPSES);
     let ids = |shown: &Value| -> Vec<String> {
         let all = shown["instances"].as_array().expect("a list").iter();
@@ -136,7 +133,7 @@ fn a_node_that_is_cut_off_shows_what_it_has_and_how_old_that_is() {
     cluster.ask(1, &["instance", "start", "order", "--id", "meanwhile"]);
     let old = seen(&cluster, 0, &[], |shown| age(shown).is_some_and(|age| age > 5_000));
     assert_eq!(ids(&old), ["before"], "{old}");
-    // A list is as old as its oldest partition, which may be another.
+    // A list has the age of its stalest partition, which may be a different one.
     let show = ["instance", "show", "before", "--local"];
     let shown = cluster.ask_until(0, &show, |shown| age(shown).is_some_and(|age| age > 5_000));
     assert_eq!(shown["status"], "pending", "{shown}");

@@ -1,8 +1,7 @@
 //! Black-box tests: the real binary, the published SDKs, real kills.
 //!
-//! Not here: anything the server's inside knows. A server is started as a user starts it, on ports
-//! of its own choice and a directory of its own; what is judged is what a worker, a client, an
-//! operator can see. Tests wait for states with deadlines and never for time to pass.
+//! Servers are started as a user would, with their own ports and directory. Tests check only what workers, clients and
+//! operators can observe. They wait for states with deadlines and never sleep.
 //!
 //! `cargo xtask test blackbox` runs them with what they need: `OUTLAST_BIN` (the binary under test,
 //! else cargo's), `OUTLAST_PYTHON`, `OUTLAST_NODE`, `OUTLAST_NPM` and `OUTLAST_JAVA_CLASSES` (where the SDKs are

@@ -1,7 +1,7 @@
-//! The page on opening a node to a network, followed line by line, and the published SDK through that door.
+//! Follows the guide to exposing a node on a network, then connects the published SDK to that listener.
 //!
-//! Only names, places and addresses are others than on the page: what it opens to everybody is a guarded address at
-//! loopback here, which has the same door. Not here: who may do what, call by call (the server's own tests).
+//! Only names, paths and addresses differ from the page. Its public listener is a loopback one here, with the same
+//! authentication. The server's own tests cover permissions per call.
 
 use std::path::Path;
 use std::process::Command;
@@ -41,7 +41,7 @@ fn at_loopback(settings: &str) -> String {
 }
 
 #[test]
-fn a_new_user_opens_a_node_by_the_page() {
+fn new_user_exposes_a_node_by_following_the_guide() {
     let scratch = Scratch::new();
     let (data, tls) = (scratch.join("data"), scratch.join("tls"));
     let here = |text: &str| {
@@ -116,7 +116,7 @@ fn a_new_user_opens_a_node_by_the_page() {
     assert!(server.stop().success());
 }
 
-/// What cannot be undone needs a second person once a plan says so. `elsewhere`: how ann asks for the status.
+/// Checks two-person approval of irreversible operations once a plan enables it. `elsewhere` is ann's status command.
 fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     let alone = "for name in bob cid; do outlast credential create $name --role operator --role recovery-admin > $name.token; done
         echo 'second_person = true' > two.toml

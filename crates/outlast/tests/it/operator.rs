@@ -1,7 +1,7 @@
-//! What an operator does wrong, and what the server says to it.
+//! Tests operator mistakes and the resulting errors.
 //!
-//! Not here: broken files (`broken_disk`) and wrong answers of workers (`tokens.py`). A refusal must
-//! say what happened and to whom, so each test also reads the message.
+//! An error must name its cause and its object, so each test also checks the message. `broken_disk` covers corrupt
+//! files, and `tokens.py` invalid worker responses.
 
 use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};
@@ -39,7 +39,7 @@ fn two_servers_on_one_directory_are_refused() {
 }
 
 #[test]
-fn a_hang_up_does_not_end_a_server_that_has_no_terminal() {
+fn sighup_does_not_stop_a_server_without_a_terminal() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
     server.signal("HUP");
@@ -48,7 +48,7 @@ fn a_hang_up_does_not_end_a_server_that_has_no_terminal() {
 }
 
 #[test]
-fn a_batch_that_fails_half_way_says_what_was_done() {
+fn partly_failed_batch_reports_what_was_done() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     for id in ["first", "last"] {
@@ -64,7 +64,7 @@ fn a_batch_that_fails_half_way_says_what_was_done() {
 }
 
 #[test]
-fn no_credential_is_revoked_and_no_replica_given_up_without_a_yes() {
+fn revoking_a_credential_or_rebuilding_a_replica_needs_confirmation() {
     let explained = |command: &str| Program::start(outlast().arg("--explain").args(command.split(' ')));
     for command in ["credential revoke ann", "partition rebuild orders 0 --on a"] {
         contains(&explained(command).failed_with(REFUSED_FOR_SAFETY), &["--yes"]);
@@ -73,7 +73,7 @@ fn no_credential_is_revoked_and_no_replica_given_up_without_a_yes() {
 }
 
 #[test]
-fn what_is_only_explained_is_not_done() {
+fn explain_changes_nothing() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let said = server.outlast(&["hub", "create", "orders", "--explain"]).succeeded();
@@ -86,7 +86,7 @@ fn what_is_only_explained_is_not_done() {
 }
 
 #[test]
-fn a_port_in_use_is_told_with_the_process_that_has_it() {
+fn port_in_use_error_names_the_process() {
     let scratch = Scratch::new();
     let first = Server::start(&scratch.join("first"));
     let second = scratch.join("second");
@@ -95,7 +95,7 @@ fn a_port_in_use_is_told_with_the_process_that_has_it() {
 }
 
 #[test]
-fn a_port_that_another_program_has_is_told_too() {
+fn port_held_by_another_program_is_also_reported() {
     let scratch = Scratch::new();
     let taken = TcpListener::bind(ANY_PORT).expect("some port is free");
     let address = taken.local_addr().expect("it is bound").to_string();
@@ -120,7 +120,7 @@ fn a_server_that_was_killed_leaves_no_lock_behind() {
 }
 
 #[test]
-fn what_is_not_there_is_told_with_an_exit_code_of_its_own() {
+fn not_found_has_its_own_exit_code() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let said = server.outlast(&["instance", "show", "nobody"]).failed_with(NOT_FOUND);
@@ -155,12 +155,12 @@ fn a_hub_that_was_never_created_is_unknown_to_a_production_server() {
 }
 
 #[test]
-fn a_token_is_made_only_by_the_user_of_the_node() {
+fn only_the_nodes_user_can_create_a_join_token() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let on_disk = |verb| Program::start(outlast().args(["cluster", verb, "--data"]).arg(&data));
     on_disk("init").succeeded();
-    // Only root can give it away.
+    // Only root can change the owner.
     match std::os::unix::fs::chown(data.join("cluster"), Some(65_534), None) {
         Ok(()) => contains(&on_disk("token").failed_with(FAILURE), &["OL-1004", "sudo -u '#65534'"]),
         Err(_) => assert!(!on_disk("token").succeeded().is_empty()),
@@ -168,7 +168,7 @@ fn a_token_is_made_only_by_the_user_of_the_node() {
 }
 
 #[test]
-fn a_file_that_may_not_grow_is_named() {
+fn file_size_limit_is_reported() {
     let scratch = Scratch::new();
     let (server, mut limited) =
         (dev(&scratch.join("data"), ANY_PORT, ANY_PORT), std::process::Command::new("sh"));
@@ -180,7 +180,7 @@ fn a_file_that_may_not_grow_is_named() {
 }
 
 #[test]
-fn commands_on_files_take_the_directory_that_the_settings_name() {
+fn offline_commands_use_the_configured_data_directory() {
     let scratch = Scratch::new();
     let (data, file) = (scratch.join("data"), scratch.join("outlast.toml"));
     std::fs::write(&file, format!("[node]\ndata_dir = \"{}\"\n", data.display()))
@@ -212,7 +212,7 @@ fn config_show_lists_a_renamed_setting_under_both_keys_in_json() {
 }
 
 #[test]
-fn scripts_can_rely_on_what_commands_on_files_answer() {
+fn offline_commands_have_reliable_output_for_scripts() {
     let scratch = Scratch::new();
     let run = |words: &[&str]| {
         Program::start(outlast().current_dir(scratch.join("")).args(["--quiet", "-o", "json"]).args(words))
@@ -232,7 +232,7 @@ fn scripts_can_rely_on_what_commands_on_files_answer() {
 }
 
 #[test]
-fn a_hub_says_when_its_activities_may_run() {
+fn hub_reports_when_its_activities_may_run() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let mode = |hub: &str| server.ask(&["hub", "show", hub])["mode"].clone();
@@ -246,7 +246,7 @@ fn a_hub_says_when_its_activities_may_run() {
 }
 
 #[test]
-fn a_server_that_is_not_there_is_told() {
+fn unreachable_server_is_reported() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let grpc = server.grpc();
@@ -256,7 +256,7 @@ fn a_server_that_is_not_there_is_told() {
 }
 
 #[test]
-fn whoever_interrupts_a_change_is_told_that_it_may_have_happened() {
+fn interrupted_write_reports_an_unknown_outcome() {
     let mute = TcpListener::bind(ANY_PORT).expect("some port is free");
     let address = mute.local_addr().expect("it is bound").to_string();
     let mut create = Program::start(outlast().args(["-v", "--server", &address, "hub", "create", "orders"]));
@@ -268,7 +268,7 @@ fn whoever_interrupts_a_change_is_told_that_it_may_have_happened() {
 }
 
 #[test]
-fn whoever_interrupts_a_dry_run_is_not_told_of_a_change() {
+fn interrupted_dry_run_reports_no_change() {
     for command in ["node drain a", "lease silence default 5s", "lease take-over default"] {
         let mute = TcpListener::bind(ANY_PORT).expect("some port is free");
         let address = mute.local_addr().expect("it is bound").to_string();
@@ -285,7 +285,7 @@ fn whoever_interrupts_a_dry_run_is_not_told_of_a_change() {
 }
 
 #[test]
-fn whoever_interrupts_the_wait_after_a_change_is_not_told_that_its_outcome_is_unknown() {
+fn interrupted_wait_after_a_write_does_not_report_an_unknown_outcome() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let mut start = server.outlast(&["-v", "instance", "start", "greeting", "--wait"]);
@@ -296,7 +296,7 @@ fn whoever_interrupts_the_wait_after_a_change_is_not_told_that_its_outcome_is_un
 }
 
 #[test]
-fn whoever_names_the_port_for_workers_is_told_which_is_meant() {
+fn using_the_grpc_port_suggests_the_http_port() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let grpc = format!("http://{}", server.grpc());
@@ -305,7 +305,7 @@ fn whoever_names_the_port_for_workers_is_told_which_is_meant() {
 }
 
 #[test]
-fn waiting_goes_on_while_the_server_is_away() {
+fn wait_continues_through_a_server_outage() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
     server.ask(&["instance", "start", "greeting", "--id", "greeting-1"]);
@@ -356,7 +356,7 @@ fn an_unknown_setting_or_command_is_refused_before_anything_starts() {
 }
 
 #[test]
-fn each_setting_is_shown_with_where_it_came_from() {
+fn each_setting_is_shown_with_its_source() {
     let scratch = Scratch::new();
     let file = scratch.join("outlast.toml");
     std::fs::write(&file, "[work]\nredeliveries_max = 3\ntermination_wait = \"1s\"\n")
@@ -371,7 +371,7 @@ fn each_setting_is_shown_with_where_it_came_from() {
 }
 
 #[test]
-fn work_that_no_worker_takes_is_told_wherever_one_looks() {
+fn work_without_a_worker_is_reported_everywhere() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.ask(&["instance", "start", "nobody-runs-this", "--id", "lonely", "--orchestration-version", "7"]);
@@ -382,7 +382,7 @@ fn work_that_no_worker_takes_is_told_wherever_one_looks() {
 }
 
 #[test]
-fn what_has_failed_to_be_is_told_when_it_is_to_begin_again() {
+fn restart_and_rewind_reject_instances_in_the_wrong_state() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.outlast(&["instance", "rewind", "nobody"]).failed_with(NOT_FOUND);
@@ -398,7 +398,7 @@ fn what_has_failed_to_be_is_told_when_it_is_to_begin_again() {
 }
 
 #[test]
-fn a_worker_that_stands_still_loses_its_work_to_another() {
+fn paused_worker_loses_its_work_to_another() {
     let scratch = Scratch::new();
     let mut command = dev(&scratch.join("data"), ANY_PORT, ANY_PORT);
     command.env("OUTLAST_GRPC__KEEPALIVE", "1s");
@@ -409,7 +409,7 @@ fn a_worker_that_stands_still_loses_its_work_to_another() {
     let mut still = worker();
     let mut client = Program::start(python("orders.py").args(["client", &grpc]).arg(&effects).arg("40"));
     client.wait_for_lines(10, "acknowledged");
-    // Its connection stays open, and nobody answers on it.
+    // Its connection stays open but unresponsive.
     still.signal("STOP");
     let mut second = worker();
     client.wait_for("the verdict", |line| serde_json::from_str::<serde_json::Value>(line).ok());
@@ -418,7 +418,7 @@ fn a_worker_that_stands_still_loses_its_work_to_another() {
 }
 
 #[test]
-fn more_connections_than_descriptors_stop_neither_the_log_nor_the_operator() {
+fn more_connections_than_file_descriptors_block_neither_the_wal_nor_the_cli() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let (server, mut limited) = (dev(&data, ANY_PORT, ANY_PORT), std::process::Command::new("sh"));

@@ -1,7 +1,7 @@
 //! Values of several MiB with the published Python and JavaScript SDKs, also over kills of the server.
 //!
-//! Not here: the scenarios, which are `tests/sdk/python/payloads.py` and `tests/sdk/js/payloads.mjs`. The
-//! workers accept large messages, which the server knows of the JavaScript SDK and is told for Python.
+//! The scenarios are in `tests/sdk/python/payloads.py` and `tests/sdk/js/payloads.mjs`. The workers accept large
+//! messages: the server detects that for JavaScript, and is configured for it for Python.
 
 use serde_json::Value;
 
@@ -10,32 +10,32 @@ use crate::program::{Program, node, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
 
-/// Several values of 3 MiB together make a work item.
+/// One work item holds several values of 3 MiB.
 const LARGE_ITEMS: &[(&str, &str)] = &[("OUTLAST_WORK__ITEM_BYTES_MAX", "64MiB")];
 
 #[test]
-fn values_of_three_mebibytes_go_wherever_values_go_in_python() {
+fn three_mebibyte_values_work_everywhere_in_python() {
     let scratch = Scratch::new();
     let server = Server::start_with(&scratch.join("data"), LARGE_ITEMS);
     Program::start(python("payloads.py").args(["everywhere", &server.grpc()])).succeeded();
 }
 
 #[test]
-fn values_of_three_mebibytes_go_wherever_values_go_in_javascript() {
+fn three_mebibyte_values_work_everywhere_in_javascript() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     Program::start(node("payloads.mjs").args([server.grpc().as_str()])).succeeded();
 }
 
 #[test]
-fn what_is_more_than_a_message_fails_and_holds_up_nothing_in_python() {
+fn value_over_the_message_limit_fails_without_blocking_other_work_in_python() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     Program::start(python("payloads.py").args(["beyond", &server.grpc()])).succeeded();
 }
 
 #[test]
-fn who_asks_for_hundreds_of_large_values_at_once_gets_them_in_turn_and_ends_no_session() {
+fn hundreds_of_concurrent_large_reads_succeed_without_closing_a_session() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.move_leaders("n2");
@@ -47,7 +47,7 @@ fn who_asks_for_hundreds_of_large_values_at_once_gets_them_in_turn_and_ends_no_s
 const ORDERS: usize = 12;
 
 #[test]
-fn large_values_survive_kills_of_the_server_to_the_last_byte() {
+fn large_values_survive_server_kills_intact() {
     let scratch = Scratch::new();
     let mut server = Server::start_with(&scratch.join("data"), LARGE_ITEMS);
     let mut shop =

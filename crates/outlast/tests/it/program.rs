@@ -1,7 +1,7 @@
-//! Child processes whose output is read as it comes.
+//! Child processes with streamed output.
 //!
-//! Not here: what they do. A program that is dropped is killed, so that a failed test leaves nothing
-//! running. Waiting for a line has a deadline, after which the test fails with all that was said.
+//! Dropping a program kills it, so a failed test leaves nothing running. A wait that misses its deadline fails the test
+//! with the program's output.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write as _};
@@ -10,9 +10,9 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-/// How long anything may take. Far more than it needs, because machines are busy.
+/// Timeout for every step, generous for busy machines.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
-/// More lines than any program here writes before somebody reads them.
+/// More unread lines than any test program produces.
 const LINES_WAITING_MAX: usize = 1 << 20;
 
 /// A running program.
@@ -23,19 +23,19 @@ pub(crate) struct Program {
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
     said: Vec<String>,
-    /// How long its end is waited for.
+    /// Timeout for its exit.
     patience: Duration,
 }
 
 impl Program {
-    /// Starts it; its stdout and stderr are one stream of lines.
+    /// Starts a program, merging its stdout and stderr into one stream of lines.
     pub(crate) fn start(command: &mut Command) -> Self {
         let (reader, writer) = std::io::pipe().expect("a pipe can be made");
         let stderr = writer.try_clone().expect("a pipe's end can be copied");
         Self::spawn(command, (reader, writer), stderr.into())
     }
 
-    /// Starts it with its stdout alone as lines; its stderr goes into a file.
+    /// Starts a program, reading its stdout and sending its stderr to a file.
     pub(crate) fn start_apart(command: &mut Command, stderr: &Path) -> Self {
         let stderr = File::create(stderr).expect("a scratch directory can be written to");
         Self::spawn(command, std::io::pipe().expect("a pipe can be made"), stderr.into())
@@ -51,18 +51,18 @@ impl Program {
         Self { name, child, stdin, lines: read(reader), said: Vec::new(), patience: DEADLINE }
     }
 
-    /// It computes for so long on a slow machine that is busy.
+    /// Sets the exit timeout, which must allow for a slow, busy machine.
     pub(crate) fn may_take(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Its process.
+    /// The process id.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Reads lines until `wanted` finds what it looks for.
+    /// Reads lines until `wanted` returns a value.
     pub(crate) fn wait_for<T>(&mut self, what: &str, mut wanted: impl FnMut(&str) -> Option<T>) -> T {
         let began = Instant::now();
         loop {
@@ -82,7 +82,7 @@ impl Program {
         }
     }
 
-    /// Reads lines until this many begin so.
+    /// Reads until `count` lines have started with `beginning`.
     pub(crate) fn wait_for_lines(&mut self, count: usize, beginning: &str) {
         let mut seen = self.said.iter().filter(|line| line.starts_with(beginning)).count();
         if seen < count {
@@ -93,7 +93,7 @@ impl Program {
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the program to exit.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let began = Instant::now();
         loop {
@@ -108,28 +108,28 @@ impl Program {
         self.child.wait().expect("our own child can be waited for")
     }
 
-    /// Waits for its end, which must be a good one, and gives back all it said.
+    /// Waits for a successful exit and returns the output.
     pub(crate) fn succeeded(mut self) -> String {
         let status = self.ended();
         assert!(status.success(), "{status}\n{}", self.transcript());
         self.said.join("\n")
     }
 
-    /// The same, but nothing if it ended with this exit code.
+    /// Like `succeeded`, but returns `None` for this exit code.
     pub(crate) fn succeeded_unless(mut self, code: i32) -> Option<String> {
         let status = self.ended();
         assert!(status.success() || status.code() == Some(code), "{status}\n{}", self.transcript());
         status.success().then(|| self.said.join("\n"))
     }
 
-    /// The same, but it may as well end with this exit code.
+    /// Like `succeeded`, but also accepts this exit code.
     pub(crate) fn succeeded_or(mut self, code: i32) -> String {
         let status = self.ended();
         assert!(status.success() || status.code() == Some(code), "{status}\n{}", self.transcript());
         self.said.join("\n")
     }
 
-    /// Waits for its end, which must be with this exit code, and gives back all it said.
+    /// Waits for an exit with this code and returns the output.
     pub(crate) fn failed_with(mut self, code: i32) -> String {
         let status = self.ended();
         assert_eq!(status.code(), Some(code), "{}", self.transcript());
@@ -141,12 +141,12 @@ impl Program {
         writeln!(self.stdin.as_mut().expect("it is open"), "{line}").expect("it reads");
     }
 
-    /// Ends its stdin, which asks our own programs to stop.
+    /// Closes its stdin, which makes the test programs stop.
     pub(crate) fn close_stdin(&mut self) {
         self.stdin = None;
     }
 
-    /// SIGKILL: it gets no chance to do anything more.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("our own child can be killed");
         self.ended();
@@ -158,13 +158,13 @@ impl Program {
         assert!(sent.expect("there is a shell").success());
     }
 
-    /// All it has said until now, without waiting for more.
+    /// The output so far, without waiting for more.
     pub(crate) fn so_far(&mut self) -> String {
         self.said.extend(self.lines.try_iter());
         self.said.join("\n")
     }
 
-    /// All it said so far, for the message of a failed test.
+    /// The output so far, for a failure message.
     pub(crate) fn transcript(&self) -> String {
         format!("{} said:\n{}", self.name, self.said.join("\n"))
     }
@@ -208,7 +208,7 @@ pub(crate) fn node(name: &str) -> Command {
     command
 }
 
-/// Prepares a program of `tests/sdk/java`, for a JVM that lives too short for its better compiler.
+/// Prepares a program of `tests/sdk/java`, for a JVM too short-lived to benefit from its optimising compiler.
 pub(crate) fn java(class: &str) -> Command {
     let mut command = Command::new("java");
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]);

@@ -1,7 +1,7 @@
-//! The published Python SDK against the real server, one scenario a test.
+//! Tests the published Python SDK against the real server, one scenario per test.
 //!
-//! Not here: the scenarios, which are `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`,
-//! `tokens.py`, `dotnet.py` and `functions.py`.
+//! The scenarios are in `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`, `tokens.py`, `dotnet.py` and
+//! `functions.py`.
 
 use crate::cluster::Cluster;
 use crate::program::{Program, python};

@@ -1,7 +1,7 @@
-//! The Rust SDK against the real server: what its own tests can only play.
+//! Tests the Rust SDK against the real server, which its unit tests only model.
 //!
-//! Not here: the samples (`samples`), and orders through kills (`outlast demo`). Worker and client are in
-//! this process; the server is not.
+//! Worker and client run in this process, and the server in its own. See also `samples`, and `outlast demo` for orders
+//! across kills.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const HUB: &str = "default";
 const GO: Event<u32> = Event::new("go");
 
-/// Why something is not sold.
+/// Why a sale fails.
 #[derive(Debug, PartialEq, thiserror::Error, Failure)]
 enum Shop {
     #[error("{missing} of {what} are missing")]
@@ -74,7 +74,7 @@ async fn step(_: ActivityContext, number: u32) -> Result<u32, Failure> {
     Ok(number)
 }
 
-/// Comes to the sum of what its steps came to.
+/// Returns the sum of its steps' results.
 #[orchestration]
 async fn steps(ctx: Context, count: u32) -> Result<u32, Failure> {
     let mut sum = 0;
@@ -102,7 +102,7 @@ impl Counter {
     }
 }
 
-/// Asks all that can be asked of entities, and fails unless it knows its tag, its execution and its parent.
+/// Signals, locks and calls entities. Fails unless it sees its tag, execution id and parent.
 #[orchestration]
 async fn books(ctx: Context, parent: Option<String>) -> Result<i64, Failure> {
     assert_eq!(ctx.parent_id(), parent);
@@ -119,7 +119,7 @@ async fn books(ctx: Context, parent: Option<String>) -> Result<i64, Failure> {
     ctx.sub_orchestration(books, Some(ctx.instance_id())).id("booked-again").await
 }
 
-/// More than the server reads of a message.
+/// Exceeds the server's message size limit.
 const TOO_MUCH: usize = 18 << 20;
 
 #[activity]
@@ -137,7 +137,7 @@ async fn tells_trace(ctx: ActivityContext) -> Result<(Option<String>, Option<Str
     Ok((ctx.traceparent, ctx.tracestate))
 }
 
-/// Asks an activity so many children down.
+/// Calls an activity through `depth` nested children.
 #[orchestration]
 async fn traced(ctx: Context, depth: u32) -> Result<(Option<String>, Option<String>), Failure> {
     const TRACED: Named<u32, (Option<String>, Option<String>)> = Named::new("traced");
@@ -151,7 +151,7 @@ struct Relay {
 
 #[entity]
 impl Relay {
-    /// Signals on so many times; the last starts an orchestration.
+    /// Forwards the signal `left` more times. The last one starts an orchestration.
     fn pass(&mut self, ctx: &mut EntityContext, left: u32) -> Result<(), Failure> {
         self.seen = (ctx.traceparent().map(str::to_owned), ctx.tracestate().map(str::to_owned));
         if left == 0 {
@@ -200,7 +200,7 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
 }
 
 #[test]
-fn an_error_enum_comes_through_a_child_to_the_client_as_it_was() {
+fn error_enum_reaches_the_client_unchanged_through_a_child() {
     with(async |client| {
         let ended = client.start(customer, "pens").id("ann").await?.wait(DEADLINE).await?;
         let sold_out = Shop::SoldOut { what: "pens".to_owned(), missing: u64::MAX };
@@ -233,7 +233,7 @@ fn a_long_wait_is_made_of_short_calls() {
 }
 
 #[test]
-fn a_history_that_was_printed_says_whether_code_still_fits() {
+fn exported_history_checks_code_compatibility() {
     let (server, _scratch) = with(async |client| {
         client.start(order, "pens").id("kept").await?.wait(DEADLINE).await?;
         client.start(customer, "ink").id("bob").await?.wait(DEADLINE).await?;
@@ -268,7 +268,7 @@ fn ids_patches_and_versions_are_the_same_in_every_replay() {
 }
 
 #[test]
-fn an_instance_goes_to_the_worker_of_its_version_and_continues_with_that_of_another() {
+fn instance_is_routed_by_version_and_continues_as_new_on_another_worker() {
     const MOVES: Named<(), Option<String>> = Named::new("moves");
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
@@ -311,7 +311,7 @@ fn a_trace_goes_from_the_client_through_a_child_to_an_activity() {
 }
 
 #[test]
-fn events_raised_at_once_survive_every_generation() {
+fn concurrent_events_survive_every_continue_as_new() {
     with(async |client| {
         let run = client.start(counts, 0).await?;
         for go in [1, 2, 3, 4] {
@@ -344,8 +344,7 @@ fn instances_are_found_ended_and_purged() {
     });
 }
 
-/// Twenty orchestrations of many steps, the server killed twice under a worker on the stream of lists:
-/// answers are on their way when it breaks.
+/// Runs twenty long orchestrations on the batched stream, and kills the server twice while responses are in flight.
 fn steps_survive_kills(server: &mut Server, hub: &str) {
     const COUNT: u32 = 200;
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
@@ -382,14 +381,14 @@ fn steps_survive_kills(server: &mut Server, hub: &str) {
 }
 
 #[test]
-fn steps_go_on_after_the_server_is_killed_under_its_worker() {
+fn steps_continue_after_server_kills() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
     steps_survive_kills(&mut server, HUB);
 }
 
 #[test]
-fn steps_of_a_speculative_hub_go_on_after_the_server_is_killed_under_its_worker() {
+fn steps_of_a_speculative_hub_continue_after_server_kills() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
     server.ask(&["hub", "create", "fast", "--mode", "speculative"]);
@@ -398,7 +397,7 @@ fn steps_of_a_speculative_hub_go_on_after_the_server_is_killed_under_its_worker(
 }
 
 #[test]
-fn a_worker_that_has_stopped_is_handed_nothing_while_its_process_lives() {
+fn stopped_worker_gets_no_work_while_its_process_lives() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
@@ -416,7 +415,7 @@ fn a_worker_that_has_stopped_is_handed_nothing_while_its_process_lives() {
 }
 
 #[test]
-fn a_failure_that_is_too_large_to_be_told_fails_its_activity_all_the_same() {
+fn oversized_failure_still_fails_its_activity() {
     with(async |client| {
         let ended = client.start(listens, TOO_MUCH).await?.wait(DEADLINE).await?;
         assert!(matches!(&ended, Ended::Failed(failure) if failure.kind == "PayloadTooLarge"), "{ended:?}");
@@ -438,7 +437,7 @@ fn an_observer_that_panics_stops_no_work() {
 }
 
 #[test]
-fn the_past_of_a_long_orchestration_is_sent_only_while_it_is_short() {
+fn history_of_a_long_orchestration_is_sent_only_while_it_is_short() {
     const COUNT: u32 = 500;
     let (server, _scratch) = with(async |client| {
         let run = client.start(steps, COUNT).await?;
@@ -449,7 +448,7 @@ fn the_past_of_a_long_orchestration_is_sent_only_while_it_is_short() {
         let sent = line.strip_prefix("outlast_work_items_history_sent_bytes_total")?;
         sent.rsplit(' ').next()?.parse::<u64>().ok()
     });
-    // With the whole past in each turn it is ten times as much.
+    // Sending the full history with each turn would take ten times as much.
     assert!(sent.is_some_and(|sent| (1..3 << 20).contains(&sent)), "{sent:?} bytes of history");
 }
 
@@ -486,7 +485,7 @@ fn a_busy_worker_keeps_short_histories_only_if_asked() {
 }
 
 #[test]
-fn an_entity_is_driven_from_the_command_line_and_answers_in_lists() {
+fn entity_is_driven_from_the_command_line() {
     let (server, _scratch) = with(async |client| {
         for amount in 1..=100 {
             client.signal::<Counter>("a").add(amount).await?;
@@ -500,7 +499,7 @@ fn an_entity_is_driven_from_the_command_line_and_answers_in_lists() {
     });
     let shown = server.ask(&["entity", "show", "@Counter@a"]);
     assert_eq!((&shown["state"]["value"], &shown["backlog"]), (&5_050.into(), &0.into()), "{shown}");
-    // Nobody works any more: what is signalled waits.
+    // No worker is left, so the signal stays queued.
     server.ask(&["entity", "signal", "@counter@a", "add", "--data", "1"]);
     server.ask(&["entity", "signal", "@counter@b", "add", "--data", "1", "--at", "2100-01-01T00:00:00Z"]);
     let listed = server.ask(&["entity", "list", "--name", "Counter", "--values"]);

@@ -1,7 +1,7 @@
 //! The samples, in every language they are written in, against the real server.
 //!
-//! Each prints on standard output exactly what its `output.txt` says, whatever it is written in. Not
-//! here: the samples, which are in the folder `samples` of the repository.
+//! In every language, a sample must print exactly its `output.txt`. The samples are in the repository's `samples`
+//! folder.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Schedules as an operator sees them: ticks across kills, every verb, refusals that name the field.
 //!
-//! Not here: which ticks there are, and what becomes of those that were missed (`server::schedules`).
-//! Most need no worker: an instance that was started can be listed.
+//! Most tests need no worker, because a started instance can be listed. `server::schedules` tests tick times and missed
+//! ticks.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ const FAILURE: i32 = 1;
 const USAGE: i32 = 2;
 const NOT_FOUND: i32 = 4;
 
-/// The ids of a schedule's runs, once there are so many.
+/// Waits until a schedule has `count` runs, and returns their ids.
 fn runs(server: &Server, name: &str, count: usize) -> Vec<String> {
     let found = |page: &Value| page["instances"].as_array().expect("a list").clone();
     let (prefix, are_there) = (format!("{name}:"), |page: &Value| found(page).len() >= count);
@@ -36,7 +36,7 @@ fn seconds_of(ids: &[String]) -> BTreeSet<u32> {
     ids.iter().map(|id| second_of(id)).collect()
 }
 
-/// Whether each but the last is followed by the next, also where an hour ends among them.
+/// Whether the seconds are consecutive, allowing for a wrap at the hour.
 fn is_without_gap(seconds: &BTreeSet<u32>) -> bool {
     seconds.iter().filter(|second| !seconds.contains(&((**second + 1) % 3_600))).count() == 1
 }
@@ -56,7 +56,7 @@ fn every_tick_is_run_once_across_two_kills_of_the_server() {
     server.kill_and_restart();
     runs(&server, "beat", between + 2);
     server.ask(&["schedule", "pause", "beat"]);
-    // Each run goes to a partition of its own: a later one may be listed while an earlier one is on its way.
+    // Runs go to different partitions, so a later one may be listed while an earlier one is in flight.
     let ids = until(|| {
         let page = server.ask(&["instance", "list", "--prefix", "beat:", "--limit", "1000"]);
         let listed = page["instances"].as_array().expect("a list");
@@ -104,7 +104,7 @@ fn a_schedule_is_driven_from_the_command_line() {
 }
 
 #[test]
-fn a_schedule_that_cannot_be_is_refused_with_the_field_that_is_wrong() {
+fn invalid_schedule_error_names_the_field() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     for (when, wrong) in [
@@ -122,7 +122,7 @@ fn a_schedule_that_cannot_be_is_refused_with_the_field_that_is_wrong() {
 }
 
 #[test]
-fn updates_at_the_same_moment_all_count() {
+fn concurrent_updates_all_apply() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.ask(&["schedule", "create", "beat", "--orchestration", "ship", "--every", "1h"]);

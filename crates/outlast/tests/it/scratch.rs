@@ -1,7 +1,6 @@
 //! A directory for one test, removed when the test has passed.
 //!
-//! Not here: what is put into it. After a failure it stays, so that one can look, and its path is in
-//! the test's output.
+//! After a failure it is kept for inspection, and its path is printed.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +10,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {
-    /// Makes one.
     pub(crate) fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -31,7 +29,7 @@ impl Drop for Scratch {
         if std::thread::panicking() {
             eprintln!("left for inspection: {}", self.0.display());
         } else {
-            // What cannot be removed is in the target directory and harms nobody.
+            // Leftovers are in the target directory and harmless.
             let _ = std::fs::remove_dir_all(&self.0);
         }
     }

@@ -1,7 +1,7 @@
 //! The server under test: `outlast dev` as a process, on ports that stay free while it is down.
 //!
-//! Not here: clients. A server is ready when it has written where it listens and said so; it can be
-//! killed, told to stop, and started again on the same directory and ports.
+//! A server is ready once it has published and announced its addresses. It can be killed, stopped, and restarted on the
+//! same directory and ports.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -15,9 +15,9 @@ use crate::namespaces::host::Host;
 use crate::program::Program;
 use crate::until::until;
 
-/// How commands end when the server does not answer or is not ready.
+/// The CLI's exit code when the server is unreachable or not ready.
 pub(crate) const UNAVAILABLE: i32 = 6;
-/// How they end when a check or a dry run has found something.
+/// The CLI's exit code when a check or dry run does not pass.
 pub(crate) const NOT_PASSED: i32 = 8;
 
 /// A running server.
@@ -35,19 +35,19 @@ pub(crate) struct Server {
 pub(crate) type Settings = &'static [(&'static str, &'static str)];
 
 impl Server {
-    /// Starts one on any free ports.
+    /// Starts a server on free ports.
     pub(crate) fn start(data: &Path) -> Self {
         Self::start_with(data, &[])
     }
 
-    /// Starts one with these settings, which it keeps over restarts.
+    /// Starts a server with settings that also apply to its restarts.
     pub(crate) fn start_with(data: &Path, settings: Settings) -> Self {
         let mut command = dev(data, &free(), &free());
         let program = Program::start(command.envs(settings.iter().copied()));
         Self { settings, ..Self::ready(data, program) }
     }
 
-    /// Waits until a server started with these data is ready.
+    /// Waits until the server on this data directory is ready.
     pub(crate) fn ready(data: &Path, mut program: Program) -> Self {
         let id = program.id();
         let said = |data: &Path| endpoints(data).filter(|said| said["pid"] == id);
@@ -60,30 +60,29 @@ impl Server {
         Self { data: data.to_owned(), program, grpc, http, settings: &[], host: Host::default() }
     }
 
-    /// The same; it runs on this host, and so does whoever asks it something.
+    /// Records the server's host, on which its commands then run.
     pub(crate) fn on(self, host: &Host) -> Self {
         Self { host: host.clone(), ..self }
     }
 
-    /// Kills it and starts another on the same directory and the same ports.
+    /// Kills the server and restarts it on the same directory and ports.
     pub(crate) fn kill_and_restart(&mut self) {
         self.program.kill();
         self.restart();
     }
 
-    /// Starts another on the same directory and the same ports; this one must have ended.
+    /// Restarts the server on the same directory and ports. It must have exited.
     pub(crate) fn restart(&mut self) {
         let mut command = dev(&self.data, &self.grpc.to_string(), &self.http.to_string());
         let again = Program::start(command.envs(self.settings.iter().copied()));
         *self = Self { settings: self.settings, ..Self::ready(&self.data, again) };
     }
 
-    /// Kills it.
     pub(crate) fn kill(mut self) {
         self.program.kill();
     }
 
-    /// Asks it to stop and waits until it has.
+    /// Stops the server gracefully and waits for its exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.program.signal("TERM");
         self.program.ended()
@@ -94,22 +93,22 @@ impl Server {
         self.program.signal(name);
     }
 
-    /// Where workers and clients reach it.
+    /// The gRPC address.
     pub(crate) fn grpc(&self) -> String {
         self.grpc.to_string()
     }
 
-    /// Where its HTTP API is.
+    /// The HTTP address.
     pub(crate) fn http(&self) -> String {
         format!("http://{}", self.http)
     }
 
-    /// What it says to whoever collects metrics, line by line.
+    /// The lines of `/metrics`.
     pub(crate) fn metrics(&self) -> Vec<String> {
         self.get("/metrics").lines().map(str::to_owned).collect()
     }
 
-    /// Its whole answer, with the head.
+    /// The full HTTP response, including its head.
     pub(crate) fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(self.http).expect("it listens");
         stream
@@ -120,7 +119,7 @@ impl Server {
         said
     }
 
-    /// Where it listens for other nodes of its cluster.
+    /// The address of the peer listener.
     pub(crate) fn peers(&self) -> Option<SocketAddr> {
         endpoints(&self.data)?["peers"].as_str()?.parse().ok()
     }
@@ -130,34 +129,34 @@ impl Server {
         self.program.wait_for(words, |line| line.contains(words).then_some(()));
     }
 
-    /// What it has logged since it was started.
+    /// The server's log since its last start.
     pub(crate) fn log(&mut self) -> String {
         self.program.so_far()
     }
 
-    /// Its process.
+    /// The process id.
     pub(crate) fn id(&self) -> u32 {
         self.program.id()
     }
 
-    /// Runs an operator's command against it.
+    /// Runs a CLI command against the server.
     pub(crate) fn outlast(&self, arguments: &[&str]) -> Program {
         let mut command = outlast();
         command.args(["--server", &self.http()]).args(arguments);
         Program::start(&mut self.host.run(command))
     }
 
-    /// Runs an operator's command that must succeed and gives back its JSON.
+    /// Runs a CLI command that must succeed, and returns its JSON.
     pub(crate) fn ask(&self, arguments: &[&str]) -> Value {
         json(arguments, &self.asks(arguments).succeeded())
     }
 
-    /// How the server is, also while it is not ready.
+    /// The server's status, even while it is not ready.
     pub(crate) fn status(&self) -> Value {
         json(&["status"], &self.asks(&["status"]).succeeded_or(UNAVAILABLE))
     }
 
-    /// Asks again until the answer is as it should be. A node that has just begun may not be ready to give one.
+    /// Repeats a command until its output matches, tolerating a node that is not ready yet.
     pub(crate) fn ask_until(&self, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
         until(|| {
             let said = self.asks(arguments).succeeded_unless(UNAVAILABLE);

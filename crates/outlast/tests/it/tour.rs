@@ -1,7 +1,7 @@
-//! The page on the command line: each command is run, and the page shows what it says.
+//! Runs each command of the CLI tour and checks the output that the page shows.
 //!
-//! `UPDATE_DOCS=1` writes the answers into the page. Addresses, directories and ages differ from run to
-//! run; they are shown as those of a node that was started a second ago with nothing set.
+//! `UPDATE_DOCS=1` writes the output into the page. Addresses, directories and ages are normalised to those of a
+//! default node started a second ago.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ async fn greet(ctx: Context, name: String) -> Result<(String, String), Failure> 
 }
 
 #[test]
-fn the_page_on_the_command_line_shows_what_it_says() {
+fn cli_tour_shows_the_actual_output() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
@@ -44,7 +44,7 @@ fn the_page_on_the_command_line_shows_what_it_says() {
                 let said = answer(&server, &scratch.join(""), command);
                 write!(run, "{line}\n{said}").expect("a string takes it");
             }
-            // What was said when the page was written.
+            // Previously recorded output.
             _ if is_code && !line.starts_with("```") => {}
             _ => run = run + line + "\n",
         }
@@ -68,7 +68,7 @@ async fn worker(server: &Server) -> Running {
     running
 }
 
-/// What a command says, once what it began has come to rest.
+/// A command's output, once the work that it started has settled.
 fn answer(server: &Server, dir: &Path, command: &str) -> String {
     let code = "; code=$?; [ $code = 0 ] || echo \"(exit code $code)\"";
     let said = shell(dir, &server.http(), &format!("set +e; {command}{code}")).succeeded();
@@ -91,7 +91,7 @@ fn is_with_worker(waiting: &Value) -> bool {
     waiting["kind"] == "worker" || waiting["detail"].as_str().is_some_and(|it| it.contains("activity"))
 }
 
-/// The line with all ages as one second, as wide as they were in a column.
+/// Replaces every age with one second, keeping column widths.
 fn young(line: &str) -> String {
     let is_age = |word: &str| {
         word.strip_suffix('s').is_some_and(|it| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit()))

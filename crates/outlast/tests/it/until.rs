@@ -1,7 +1,7 @@
-//! Waiting for a state that nobody announces: it is looked for again and again.
+//! Polls for a state that has no notification.
 //!
-//! The one place where a test lets time pass. Nothing depends on how much: without it each test that waits would take a
-//! processor from the servers that it waits for. Not here: waiting for a line (`program`).
+//! This is the only place where tests sleep. The duration does not affect results; it only keeps waiting tests from
+//! taking CPU from the servers. `program` waits for output lines.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::program::DEADLINE;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// What `look` finds at last; or the test fails with what it has seen instead.
+/// Polls until `look` succeeds, or fails the test with its last error.
 #[track_caller]
 pub(crate) fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
@@ -22,7 +22,7 @@ pub(crate) fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
     }
 }
 
-/// The same for something that is seen each time, and has to become so.
+/// Polls until the value satisfies `is`.
 #[track_caller]
 pub(crate) fn until_it_is<T: std::fmt::Debug>(mut look: impl FnMut() -> T, is: impl Fn(&T) -> bool) -> T {
     until(|| {

@@ -20,14 +20,14 @@ impl SimClock {
         Self { now: Mutex::new((wall, Duration::ZERO)) }
     }
 
-    /// Lets time pass on both clocks.
+    /// Advances both clocks.
     pub fn advance(&self, by: Duration) {
         let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         now.0 = now.0.saturating_add(by);
         now.1 = now.1.saturating_add(by);
     }
 
-    /// Makes the wall clock show another time; the monotonic clock does not notice.
+    /// Sets the wall clock without affecting the monotonic clock.
     pub fn jump_wall(&self, to: Duration) {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).0 = to;
     }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_jump_of_the_wall_leaves_monotonic_time_alone() {
+    fn wall_clock_jump_does_not_affect_monotonic_time() {
         let clock = SimClock::new(Duration::from_secs(1_000));
         clock.advance(Duration::from_secs(5));
         clock.jump_wall(Duration::from_secs(10));

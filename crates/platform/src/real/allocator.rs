@@ -10,7 +10,7 @@ use std::alloc::{GlobalAlloc, Layout};
 
 use libmimalloc_sys as mi;
 
-/// What every block of at least this size is aligned to.
+/// The default alignment of blocks of at least this size.
 const ALIGN_GIVEN: usize = 16;
 
 /// mimalloc, using its aligned entry points only when necessary.
@@ -18,22 +18,22 @@ const ALIGN_GIVEN: usize = 16;
 pub struct Allocator;
 
 impl Allocator {
-    /// Gives back to the system what this thread has freed, and what nobody uses any more. Freed pages are kept
-    /// until something is allocated again, which a server whose instances all wait does not do.
+    /// Returns this thread's freed pages and other unused memory to the system. mimalloc otherwise keeps them until the
+    /// next allocation, which an idle server never makes.
     pub fn give_back() {
         // SAFETY: it takes no pointer, and may be called at any time from any thread.
         unsafe { mi::mi_collect(true) }
     }
 }
 
-/// Whether a block of this size has this alignment without being asked for it.
+/// Whether a block of this size has this alignment by default.
 fn is_aligned_anyway(size: usize, align: usize) -> bool {
     align <= ALIGN_GIVEN && align <= size
 }
 
-// SAFETY: blocks are of the size and alignment that was asked for: of at least 16 bytes they begin at
-// multiples of 16, smaller ones at multiples of their size rounded up to 8, and others are asked for
-// with their alignment. All of the functions take blocks of each other.
+// SAFETY: blocks have the requested size and alignment. Those of at least 16 bytes start at multiples of 16, smaller
+// ones at multiples of their size rounded up to 8, and stricter alignments are requested explicitly. All these mimalloc
+// functions accept each other's blocks.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_aligned_as_asked_and_keep_what_they_hold() {
+    fn blocks_have_the_requested_alignment_and_keep_their_contents() {
         for align in [1, 2, 4, 8, 16, 32, 128] {
             for size in (1..200).chain([1_000, 1_025, 3_000, 70_000]) {
                 let layout = Layout::from_size_align(size, align).expect("a layout");

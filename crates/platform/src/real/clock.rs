@@ -37,8 +37,7 @@ impl Clock for RealClock {
     }
 }
 
-/// With the time for which the machine slept: a timer of tomorrow is due tomorrow, however long the laptop was shut,
-/// and a lease that ended meanwhile is over.
+/// Includes time spent suspended, so that timers fire and leases expire on schedule after the machine sleeps.
 fn since_boot() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;

@@ -2,14 +2,14 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Takes all that the process is allowed: most systems begin with 1,024, for the sake of programs that use `select`.
+/// Raises the soft limit to the hard limit. Most systems default to 1,024 for programs that use `select`.
 pub fn raise_descriptors_max() {
     let limit = getrlimit(Resource::Nofile);
-    // Who may not is no worse off than before.
+    // On failure the current limit stays.
     let _refused = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// The number that no descriptor reaches.
+/// The soft limit: an exclusive upper bound on descriptor numbers.
 pub fn descriptors_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

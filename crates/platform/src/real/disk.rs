@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use crate::{Disk, File, Lock, LockError, Mode};
 
-/// What a mode lets its owner do, and everybody who is neither that nor of its group.
+/// Permission bits for the owner and for others.
 const OWNER: u32 = 0o700;
 const EVERYBODY: u32 = 0o007;
-/// The holder of a lock whose file does not say who it is.
+/// Reported as the holder if the lock file names no process.
 const UNNAMED: &str = "another process";
 
 /// The file system of the operating system.
@@ -34,7 +34,7 @@ struct RealFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FileId(u64, u64);
 
-/// Keeps what is locked open; closing it gives the lock back.
+/// Keeps the locked files open; dropping it releases the lock.
 #[derive(Debug)]
 struct RealLock {
     _directory: Option<fs::File>,
@@ -122,7 +122,7 @@ impl FileId {
     }
 }
 
-/// People remove a lock's file that they take for stale, so its directory is locked too, where that can be done.
+/// Also locks the directory where possible, because operators delete lock files that look stale.
 fn lock_directory_of(path: &Path) -> Result<Option<fs::File>, LockError> {
     let Some(Ok(directory)) = path.parent().map(fs::File::open) else { return Ok(None) };
     match directory.try_lock() {

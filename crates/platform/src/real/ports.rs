@@ -26,7 +26,7 @@ fn has_open(pid: &str, wanted: &str) -> bool {
     targets.any(|target| target.as_os_str() == wanted)
 }
 
-/// The inode in a line of `/proc/net/tcp` that is a listener on the port, at the address or at all.
+/// The inode in a `/proc/net/tcp` line, if it is a listener on this port at this or the wildcard address.
 fn listening_inode(line: &str, address: SocketAddr) -> Option<u64> {
     let mut words = line.split_whitespace();
     let (host, port) = words.nth(1)?.split_once(':')?;
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_found_where_it_listens() {
+    fn listening_process_is_found_by_its_address() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let pid = format!("(pid {})", std::process::id());

@@ -1,8 +1,8 @@
 //! Scheduling priority of background threads.
 
-/// Lets the threads of everybody else go first from now on, where the system tells one thread from another.
+/// Lowers the calling thread's priority, on systems with per-thread priorities.
 pub fn give_way() {
-    // Who may not say so is no worse off than before.
+    // On failure the current priority stays.
     #[cfg(target_os = "linux")]
     let _refused = rustix::process::setpriority_process(None, 10);
 }

@@ -1,6 +1,4 @@
-//! The contract suite on a real and on a simulated disk.
-//!
-//! Not here: what only one of them can do.
+//! Runs the contract suite on a real and a simulated disk.
 
 use std::path::Path;
 
@@ -10,7 +8,7 @@ use platform::testing::suite;
 use platform::{Disk as _, Mode};
 
 #[test]
-fn a_real_disk_keeps_the_contract() {
+fn real_disk_passes_the_contract() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("contract");
     drop(std::fs::remove_dir_all(&dir));
     std::fs::create_dir_all(&dir).unwrap();
@@ -18,7 +16,7 @@ fn a_real_disk_keeps_the_contract() {
 }
 
 #[test]
-fn a_private_file_is_for_its_owner_alone() {
+fn private_file_is_accessible_only_to_its_owner() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("private");
     drop(std::fs::remove_dir_all(&dir));
@@ -29,7 +27,7 @@ fn a_private_file_is_for_its_owner_alone() {
 }
 
 #[test]
-fn nobody_else_gets_into_a_directory_that_is_made_or_closed() {
+fn created_or_restricted_directory_is_inaccessible_to_others() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("closed");
     drop(std::fs::remove_dir_all(&dir));
@@ -46,7 +44,7 @@ fn nobody_else_gets_into_a_directory_that_is_made_or_closed() {
 }
 
 #[test]
-fn a_simulated_disk_keeps_the_contract() {
+fn simulated_disk_passes_the_contract() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data")).unwrap();
     suite(&disk, Path::new("/data"));

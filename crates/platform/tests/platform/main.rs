@@ -1,6 +1,4 @@
-//! Black-box tests of disks: the contract suite on both kinds, and the simulated disk's accidents.
-//!
-//! Not here: the suite itself (`platform::testing`).
+//! Black-box disk tests: the `platform::testing` contract suite on both disks, and simulated faults.
 
 #![expect(clippy::unwrap_used, reason = "tests: a failure is a failed test")]
 

@@ -1,6 +1,4 @@
-//! The accidents of the simulated disk: what survives which restart, and that a seed decides it.
-//!
-//! Not here: what a disk without accidents does (`contract`).
+//! Faults of the simulated disk: which data survives each kind of restart, as determined by the seed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -120,7 +118,7 @@ fn a_full_disk_refuses_to_grow_but_not_to_overwrite() {
 }
 
 #[test]
-fn bits_flip_and_reads_lie_and_syncs_dawdle_on_demand() {
+fn bit_flips_misreads_and_slow_syncs_can_be_injected() {
     let disk = SimDisk::new(7);
     let file = create(&disk);
     file.write_at(&[0; 100], 0).unwrap();

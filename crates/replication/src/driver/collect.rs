@@ -23,8 +23,8 @@ use crate::wire::{self, Extra};
 
 use prost::Message as _;
 
-/// Messages that wait for the disk. A full one may take days, with an answer to each heartbeat meanwhile; a later
-/// answer says all that an earlier one does, and any message may be lost.
+/// Maximum messages waiting for a sync. A full disk may block for days while each heartbeat adds a response. Dropping
+/// old ones is safe: a later response supersedes them, and any message may be lost.
 const HELD_MESSAGES_MAX: usize = 256;
 
 impl Driver {
@@ -55,7 +55,7 @@ impl Driver {
         ready_number
     }
 
-    /// Entries before the state: a state never speaks of entries that a torn tail took.
+    /// Writes entries before the state record, so that it never refers to entries lost in a torn tail.
     fn collect_records(&mut self, ready: &mut Ready, output: &mut Output, number: u64) {
         if !ready.snapshot().is_empty() {
             self.collect_snapshot(ready.snapshot(), output, number);
@@ -93,9 +93,9 @@ impl Driver {
         Record::State { group: self.config.group, state: state.encoded() }
     }
 
-    /// Before a change of members, what is committed: the change before it is among that, since one is
-    /// proposed only when the last counts. So a replica that restarts is at most one change behind its
-    /// own log, and its quorums share a half with everybody's.
+    /// Writes the commit index before a membership change. It covers the previous change, which must take effect before
+    /// the next is proposed. A restarted replica is therefore at most one change behind its own log, and its membership
+    /// shares a half with every other replica's.
     fn record_entries(&self, entries: &[Entry], commit: u64, output: &mut Output) {
         let Some(first) = entries.first() else { return };
         let group = self.config.group;
@@ -110,19 +110,19 @@ impl Driver {
         output.records.push(Record::Entries { group, first: first.index, entries: bytes });
     }
 
-    /// The library adds entries to a message that had none, and so may have been about another place in the log:
-    /// now it is about theirs.
+    /// Makes an append's previous index and term match its entries. raft-rs may batch entries into an empty append that
+    /// referred to another log position.
     fn place_entries(&self, message: &mut Message) {
         let Some(before) = message.entries.first().map(|first| first.index - 1) else { return };
         if message.index != before && !mutants::active("entries-joined-elsewhere") {
             message.index = before;
-            // Nobody has an entry of term 0: where it is not known, the follower says how far it is.
+            // No entry has term 0, so an unknown term makes the follower report its log position.
             message.log_term = self.node.raft.raft_log.term(before).unwrap_or(0);
         }
     }
 
-    /// The library's heartbeat commits by the index alone. A replica whose disk has lied may have there what it has
-    /// replaced since.
+    /// Adds the commit term to a heartbeat, because raft-rs commits by index alone. A replica whose disk lost synced
+    /// writes may hold a since-replaced entry at that index.
     fn name_commit(&self, message: &mut Message) {
         if message.get_msg_type() == MessageType::MsgHeartbeat {
             message.commit_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
@@ -157,7 +157,7 @@ impl Driver {
         let sent_early = mutants::active("persisted-messages-sent-before-persisting");
         let after = if sent_early { 0 } else { self.urgent };
         let mut messages = ready.take_persisted_messages();
-        // What it had ready as a leader is among them. Its log may be another by now, so they cannot be placed.
+        // Drop appends queued while it was leader: the log may have changed, so their position is unknown.
         messages.retain(|message| message.entries.is_empty());
         for message in self.outgoing(&messages, reach) {
             self.held_messages.hold(after, message);
@@ -167,7 +167,7 @@ impl Driver {
         }
     }
 
-    /// Whether a change of members is among them.
+    /// Returns whether the entries include a membership change.
     fn hold_committed(&mut self, entries: Vec<Entry>) -> bool {
         let Some(last) = entries.last().map(|entry| entry.index) else { return false };
         self.node.advance_apply_to(last);
@@ -176,7 +176,7 @@ impl Driver {
         let changes = self.apply_changes(&entries);
         let has_changed = !changes.is_empty();
         if self.is_lone_voter() {
-            // Nobody will ask for them: what is not in the tables yet is in the WAL.
+            // No peer will request them, and anything not yet in the tables is in the WAL.
             self.node.mut_store().forget(last);
         }
         let committed = entries.into_iter().map(committed_entry).collect();
@@ -192,8 +192,8 @@ impl Driver {
         has_changed
     }
 
-    /// A change of members counts from now on, and is to count after a restart too: the commit that says so is
-    /// made durable at once. Until it is, nobody may hear that a replica is not needed any more.
+    /// Syncs the commit index at once, so that a membership change in effect survives a restart. Until then, no replica
+    /// may be reported as removable.
     fn keep_change(&mut self, output: &mut Output, number: u64) {
         if mutants::active("left-before-the-change-is-kept") {
             self.settled = self.members().clone();
@@ -204,7 +204,7 @@ impl Driver {
         self.settling = Some(number);
     }
 
-    /// The seeded bugs that take the disk's answer for granted.
+    /// Seeded bugs that treat a write as durable before it is synced.
     fn acknowledge_early(&mut self, ready_number: u64) {
         if mutants::active("persist-reported-early") {
             self.node.on_persist_ready(ready_number);
@@ -223,8 +223,8 @@ fn committed_entry(entry: Entry) -> CommittedEntry {
     CommittedEntry { id, kind, data }
 }
 
-/// The library joins all that it has for a member into one message, whatever its own limit says: for one that catches
-/// up that may be more than a session carries at once. Each of these has one entry, or at most `bytes_max` of data.
+/// Splits messages so that each has one entry or at most `bytes_max` of data. raft-rs batches all entries for a member
+/// regardless of its own limit, which during catch-up can exceed what a session carries at once.
 fn divided(messages: Vec<Message>, bytes_max: u64) -> Vec<Message> {
     let mut parts = Vec::with_capacity(messages.len());
     for mut message in messages {
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_message_has_more_than_it_may_unless_that_is_one_entry() {
+    fn messages_respect_the_size_limit_unless_they_have_one_entry() {
         let entry = |size: usize| Entry { data: vec![0; size].into(), ..Entry::default() };
         let long = Message { entries: [4, 6, 1, 30, 2].map(entry).to_vec().into(), ..Message::default() };
         let sizes = |message: Message| message.entries.iter().map(|entry| entry.data.len()).collect();

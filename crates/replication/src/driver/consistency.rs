@@ -116,7 +116,7 @@ mod tests {
         Sum { upto: 8, value }
     }
 
-    /// Whether replica 1 is contradicted by what all of them say.
+    /// Whether these digests contradict replica 1.
     fn is_wrong(said: [Option<Sum>; 3]) -> bool {
         let mut agreement = ConsistencyCheck::default();
         for (voter, sum) in VOTERS.into_iter().zip(said) {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_that_agrees_with_itself_contradicts() {
+    fn only_an_agreeing_majority_contradicts_a_replica() {
         assert!(is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(6))]));
         assert!(!is_wrong([Some(sum(5)), Some(sum(5)), Some(sum(6))]), "the third is wrong");
         assert!(!is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(7))]), "nobody knows who is right");
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_is_disputed_until_a_majority_agrees_or_the_other_is_gone() {
+    fn mismatch_is_disputed_until_a_majority_agrees_or_the_other_voter_leaves() {
         let mut agreement = ConsistencyCheck::default();
         agreement.put(VOTERS[0], sum(5));
         agreement.put(VOTERS[1], sum(6));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn old_positions_are_forgotten() {
+    fn old_digests_are_dropped() {
         let mut agreement = ConsistencyCheck::default();
         (0..100).for_each(|upto| agreement.put(VOTERS[1], Sum { upto, ..sum(1) }));
         assert_eq!((agreement.0.len(), agreement.0.first_key_value().map(|(upto, _)| *upto)), (8, Some(92)));

@@ -13,7 +13,7 @@ use crate::types::{LogId, ReplicaId, Role};
 use crate::validate::{self, Verdict};
 use crate::wire::{self, Extra, Heard, Incoming, Kind};
 
-/// So many times `behind_bytes_max` are held for a member that answers.
+/// The multiple of `behind_bytes_max` retained for a responsive member.
 const FOLLOWING_TIMES: u64 = 4;
 
 impl Driver {
@@ -93,7 +93,7 @@ impl Driver {
             self.step_paced(message).map_err(|_| Refusal::Field("kind"))?;
         }
         self.check_progress(peer);
-        // The burst may be over, and with it the caller's compactions.
+        // The burst may be over, in which case the caller requests no further compaction.
         if held_back && !self.holds_back(peer) {
             self.compact();
         }
@@ -107,7 +107,7 @@ impl Driver {
         Ok(())
     }
 
-    /// The library may send a follower back to what it has confirmed already; see `validate`.
+    /// raft-rs may rewind a follower to entries that it has already acknowledged; see `validate`.
     fn check_progress(&self, peer: u64) {
         if let Some(progress) = self.node.raft.prs().get(peer).filter(|_| self.is_leader()) {
             debug_assert!(progress.next_idx > progress.matched, "NextAboveMatched: {progress:?}");
@@ -138,7 +138,7 @@ impl Driver {
         Ok(())
     }
 
-    /// The seeded bug "commit on a sub-quorum": another voter is taken to have everything.
+    /// The seeded bug "commit on a sub-quorum": assumes that another voter has every entry.
     fn forge_append_response(&mut self) {
         let raft = &self.node.raft;
         let other = self.members().voters.iter().find(|voter| voter.0 != raft.id).copied();
@@ -159,7 +159,7 @@ impl Driver {
     pub(super) fn campaign(&mut self) {
         let was_due = std::mem::take(&mut self.campaign_due);
         let others_vote = !self.members().is_only_voter(self.replica());
-        // The library checks this only where its own clock makes a candidate.
+        // raft-rs checks this only when its own election timeout starts the campaign.
         let may = self.node.raft.promotable() && self.installing.is_none() && !self.is_below_floor();
         if !may || (was_due && others_vote) {
             return;
@@ -175,7 +175,7 @@ impl Driver {
         if self.node.raft.prs().get(replica.0).is_none() {
             return Err(Refusal::UnknownSender);
         }
-        // Until it has everything nothing is proposed.
+        // Proposals are blocked until the target has the whole log.
         let may_lead = self.members().voters.contains(&replica) && !replica.is_witness();
         if !may_lead || !self.has_caught_up(replica) {
             return Err(Refusal::Members(
@@ -186,7 +186,7 @@ impl Driver {
         Ok(())
     }
 
-    /// How far the log is durable.
+    /// The last durable index.
     pub(super) fn durable_end(&self) -> u64 {
         self.node.raft.raft_log.persisted
     }
@@ -197,8 +197,7 @@ impl Driver {
         self.in_flight.iter_mut().for_each(|front| front.marks_durable = front.marks_durable.min(first - 1));
     }
 
-    /// Drops entries that the caller does not need and that every member has; what members lack who
-    /// are too far behind goes too.
+    /// Drops entries that the caller does not need and that every member has, ignoring members that lag too far.
     pub(super) fn compact(&mut self) {
         let reach = match self.holds_too_much() {
             _ if self.keeps_for_others() => self.in_full_now(),
@@ -220,14 +219,14 @@ impl Driver {
         self.node.store().bytes() > self.config.limits.behind_bytes_max
     }
 
-    /// Whether a member lacks entries that its leader has too many of, and needs no more itself.
+    /// Whether this leader is over its retention limit and the member lacks entries that it could otherwise compact.
     fn holds_back(&self, member: u64) -> bool {
         let lacks = || self.node.raft.prs().get(member).is_some_and(|it| it.matched < self.compact_wanted);
         self.holds_too_much() && self.is_leader() && lacks()
     }
 
-    /// After which index members need entries that answer and are not far behind. In a burst one always is a little,
-    /// and a state for it may have gigabytes.
+    /// The lowest matched index among responsive members that are not far behind. Some member always lags a little
+    /// during a burst, and a snapshot for it may be gigabytes.
     fn needed_by_those_who_follow(&self) -> u64 {
         let bytes_max = self.config.limits.behind_bytes_max.saturating_mul(FOLLOWING_TIMES);
         let is_near = |matched: &u64| {
@@ -241,7 +240,7 @@ impl Driver {
         heard.map(|(_, progress)| progress.matched).filter(is_near).min().unwrap_or(u64::MAX)
     }
 
-    /// After which index members need entries that were sent a state; forgets those that have caught up or left.
+    /// The index after which snapshot recipients need entries. Stops tracking those that have caught up or left.
     fn needed_after_states(&mut self) -> u64 {
         let is_too_much = self.node.store().bytes() > self.config.limits.catch_up_bytes_max;
         if !self.is_leader() || is_too_much || mutants::active("log-let-go-while-a-state-is-carried") {

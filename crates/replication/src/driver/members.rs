@@ -18,9 +18,9 @@ use crate::mutants;
 use crate::types::{EntryKind, Event, LogId, Output, ReplicaId, Role};
 use crate::wire::POSITION_MAX;
 
-/// Entries that a learner may lack and still become a voter: it has them within a few round trips.
+/// Entries that a learner may lack and still be promoted: a few round trips' worth.
 const CATCH_UP_ENTRIES: u64 = 1024;
-/// And their bytes: so many entries with large values are half a gigabyte.
+/// The same limit in bytes, because that many large entries can total half a gigabyte.
 const CATCH_UP_BYTES: u64 = 1 << 20;
 
 impl Driver {
@@ -32,7 +32,7 @@ impl Driver {
         self.node.store().members_at(index)
     }
 
-    /// Whether nobody else gets the log.
+    /// Whether this replica is the only member.
     pub(crate) fn is_lone_voter(&self) -> bool {
         let members = self.members();
         members.is_only_voter(self.replica()) && members.learners.is_empty() && !self.is_below_floor()
@@ -62,7 +62,7 @@ impl Driver {
         if !next.voters.difference(&members.voters).all(may_vote) {
             return Err(Refusal::Members("only an up-to-date learner can be promoted to voter"));
         }
-        // Who has just caught up was heard, of course.
+        // A new voter has just caught up, so it is reachable.
         let is_heard = |voter: &&ReplicaId| {
             **voter == self.replica() || !members.voters.contains(voter) || self.has_heard(**voter)
         };
@@ -73,7 +73,7 @@ impl Driver {
         self.propose_change(&change, next.is_joint())
     }
 
-    /// A tick has passed.
+    /// Records the last index, once per tick.
     pub(super) fn note_end(&mut self) {
         if self.ends.len() >= self.config.election_ticks as usize / 2 {
             self.ends.pop_front();
@@ -81,7 +81,8 @@ impl Driver {
         self.ends.push_back(self.last().index);
     }
 
-    /// A tick has passed. The library forgets whom it has heard once in an election timeout, so one look tells little.
+    /// Counts each member's inactive ticks. raft-rs clears `recent_active` every election timeout, so one sample is not
+    /// enough.
     pub(super) fn count_silence(&mut self) {
         let members = self.node.raft.prs().iter().filter(|_| self.is_leader());
         let unheard = members.filter(|(id, it)| **id != self.node.raft.id && !it.recent_active);
@@ -100,8 +101,8 @@ impl Driver {
         self.ends.front().copied().unwrap_or(self.last().index)
     }
 
-    /// By the log of half an election timeout ago: a member that is far away always lacks what a busy leader writes in
-    /// a round trip, however much that is (Ongaro's dissertation, 4.2.1, also measures in time).
+    /// Compares with the log of half an election timeout ago, because a distant member always lacks whatever a busy
+    /// leader writes in one round trip (Ongaro's dissertation, 4.2.1, also measures in time).
     pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let last = self.recent_end();
         let progress = self.node.raft.prs().get(replica.0);
@@ -113,8 +114,8 @@ impl Driver {
         })
     }
 
-    /// Whether this leader's log has a change that makes a learner a voter, and does not count yet. It will, whether or
-    /// not the learner is heard again.
+    /// Whether this leader's log has a pending promotion of the learner. It will take effect even if the learner stays
+    /// unreachable.
     pub(super) fn is_being_promoted(&self, learner: ReplicaId) -> bool {
         if !self.node.raft.has_pending_conf() {
             return false;
@@ -141,12 +142,12 @@ impl Driver {
         let raft = &self.node.raft;
         let may = self.role() == Role::Established && raft.lead_transferee.is_none();
         if may && self.members().is_joint() && !raft.has_pending_conf() {
-            // Too much is uncommitted: there will be another occasion.
+            // If too much is uncommitted, a later call retries.
             let _busy = self.propose_change(&Change::default(), false);
         }
     }
 
-    /// Lets the changes among entries that are given out count; says so to the caller afterwards.
+    /// Applies the membership changes among emitted entries, and returns the events that report them.
     pub(super) fn apply_changes(&mut self, entries: &[Entry]) -> Vec<Event> {
         let mut events = Vec::new();
         for entry in entries.iter().filter(|entry| kind_of(entry) == EntryKind::Configuration) {
@@ -161,8 +162,8 @@ impl Driver {
         events
     }
 
-    /// A leader that is no voter any more leads no longer. It was elected while it still was one, with
-    /// the change in its log, so this could not be refused.
+    /// Steps down if this leader is no longer a voter. It was elected as a voter with the change already in its log, so
+    /// the change could not be rejected.
     pub(super) fn leave_office(&mut self) {
         if self.is_leader() && !self.members().voters.contains(&self.replica()) && !self.members().is_joint()
         {
@@ -194,7 +195,7 @@ impl Driver {
     }
 
     pub(crate) fn wants_snapshot(&self) -> Vec<(ReplicaId, u64)> {
-        // One that is only elected may need them to become established.
+        // An elected leader may need these members in order to become established.
         if !self.is_leader() || self.is_witness() {
             return Vec::new();
         }
@@ -234,14 +235,14 @@ impl Driver {
         message.set_msg_type(MessageType::MsgSnapshot);
         message.set_snapshot(snapshot);
         self.node.step(message).map_err(|_| Refusal::Field("kind"))?;
-        // Even if there is nothing new in it, the leader now hears how far this log is: it may have
-        // missed that, and go on offering what is older than its own log.
+        // Even a stale snapshot reports this log's position to the leader, which may have missed it and would keep
+        // offering snapshots older than its own log.
         let is_taken = self.node.raft.raft_log.unstable_snapshot().is_some();
         if is_taken { Ok(()) } else { Err(Refusal::NothingNew) }
     }
 
-    /// A state takes the log's place. It is the state record that makes it so; what stands behind the
-    /// state in the old log contradicts what is committed, and goes before.
+    /// Replaces the log with a snapshot; the state record is the commit point. Old entries beyond the snapshot conflict
+    /// with committed ones and are truncated first.
     pub(super) fn collect_snapshot(&mut self, snapshot: &Snapshot, output: &mut Output, number: u64) {
         let group = self.config.group;
         let metadata = snapshot.get_metadata();
@@ -265,7 +266,7 @@ impl Driver {
         self.held_events.hold(after, Event::Installed { id });
     }
 
-    /// The disk has answered: entries behind an installed state may be given out.
+    /// Once an installed snapshot is durable, allows the entries after it to be emitted.
     pub(super) fn installed(&mut self) {
         let durable = self.durable;
         if let Some((_, id)) = self.installing.take_if(|(number, _)| *number <= durable) {

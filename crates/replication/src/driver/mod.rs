@@ -42,84 +42,84 @@ use crate::mutants;
 use crate::types::{Config, Event, Input, LogId, Outgoing, Output, ReplicaId, Role};
 use crate::wire::Haste;
 
-/// An output whose records the disk has not answered yet.
+/// An output whose records are not yet durable.
 #[derive(Debug)]
 struct InFlight {
     number: u64,
-    /// The library's newest `Ready` that is durable with it; 0: none.
+    /// The newest raft-rs `Ready` that becomes durable with it, or 0.
     ready: u64,
     /// The durable index when this output was emitted. Once synced, the output is a durability marker for it.
     marks_durable: u64,
 }
 
-/// One replica of one group, without containment.
+/// One replica of one group, without panic handling.
 pub(crate) struct Driver {
     config: Config,
     node: RawNode<LogStore>,
     timeouts: Timeouts,
-    /// The timeout in force; put in place of the library's own draw after every input.
+    /// The current election timeout. It overwrites the one that raft-rs draws, after every input.
     timeout: usize,
     /// Term and role after the last input.
     standing: (u64, StateRole),
     leader: u64,
-    /// The newest output given out, and the newest that is durable.
+    /// The newest emitted output, and the newest durable one.
     number: u64,
     durable: u64,
-    /// The newest output with entries, a vote or a term; messages that answer for them wait for it.
+    /// The newest output with entries, a vote or a term. Messages that acknowledge them wait for it.
     urgent: u64,
-    /// The newest output with a change of term or vote; what is committed waits for it.
+    /// The newest output that changes the term or vote. Committed entries wait for it.
     vote: u64,
-    /// Invariant: numbers rise.
+    /// Invariant: numbers increase.
     in_flight: VecDeque<InFlight>,
     held_messages: SyncQueue<Outgoing>,
     held_events: SyncQueue<Event>,
-    /// Events that depend on nothing.
+    /// Events that depend on no write.
     events: Vec<Event>,
-    /// Records that the library does not know of: creation and compaction.
+    /// Records that do not come from raft-rs: creation and compaction.
     records: Vec<Record>,
-    /// The empty entry of the leadership this replica holds.
+    /// The empty entry that starts this leader's term.
     own_empty: Option<LogId>,
     /// The term of the leadership that was announced to the caller.
     established: Option<u64>,
-    /// A lone voter elects itself once everything known to be committed has been given out.
+    /// A sole voter elects itself once all known committed entries have been emitted.
     campaign_due: bool,
-    /// Ticks for which it is no candidate yet; see [`Config::may_have_company`].
+    /// Ticks until it may campaign; see [`Config::may_have_company`].
     listens_ticks: u32,
     /// According to a leader, every voter has the log up to this index, marked durable.
     all_matched: u64,
-    /// Members that were sent a state and have not caught up, each with the last index in that state.
+    /// Members that were sent a snapshot and have not caught up, each with the snapshot's last index.
     carried: BTreeMap<ReplicaId, u64>,
-    /// Where the log ended at each of the last ticks, the earliest first.
+    /// The last index at each recent tick, oldest first.
     ends: VecDeque<u64>,
     full: Full,
     /// A durability marker covers this replica's log up to this index.
     marked_durable: u64,
-    /// ... and for the others', as they told this leader.
+    /// The same index for each other member, as reported to this leader.
     reported_durable: BTreeMap<u64, u64>,
     compact_wanted: u64,
-    /// A state that takes the log's place, and the output that says so.
+    /// The output that installs a snapshot, and the snapshot's position.
     installing: Option<(u64, LogId)>,
-    /// The members by the last change that counts after a restart too.
+    /// The newest membership that would survive a restart.
     settled: Membership,
-    /// The output that makes the newest change so.
+    /// The output that makes the newest membership change durable.
     settling: Option<u64>,
     unverified: UnverifiedTail,
-    /// Heartbeats in a row that counted on entries which this replica does not have.
+    /// Consecutive heartbeats that committed entries which this replica lacks.
     heartbeats_beyond: u8,
     /// Votes for this replica that do not count yet.
     ballot: Ballot,
     agreement: ConsistencyCheck,
-    /// Those whose log contradicts this one, as heard in this term.
+    /// Members whose logs were found to conflict with this one in the current term.
     forked: BTreeSet<ReplicaId>,
-    /// For how long this leader has not heard some members.
+    /// Ticks for which each inactive member has not responded to this leader.
     silent_ticks: BTreeMap<u64, u32>,
     idle_state: IdleState,
     pacing: Pacing,
-    /// To others, of what the library does not know: sums and reads.
+    /// Outgoing messages that bypass raft-rs: digests and reads.
     own_words: Vec<Outgoing>,
     /// Urgency of the reads for which no confirmation round has started.
     reads_wait: Haste,
-    /// How often others have asked this replica about a read.
+    /// Number of read index requests received from other replicas.
     reads_asked: u64,
     /// See [`crate::Group::take_applied_entries`].
     pub(crate) applied_entries: Vec<(u64, bytes::Bytes)>,
@@ -131,7 +131,7 @@ impl Driver {
             self.wake();
         }
         let outcome = match input {
-            // A replica whose log is being replaced is no candidate.
+            // A replica does not campaign while it installs a snapshot.
             Input::Tick if self.installing.is_some() => Ok(()),
             Input::Tick if self.is_below_floor() || self.listens() => {
                 self.tick_without_candidacy();
@@ -174,7 +174,7 @@ impl Driver {
         outcome.map_err(|refusal| self.refused(refusal))
     }
 
-    /// Looks at what an input has changed in term, role and leader.
+    /// Handles changes of term, role and leader after an input.
     fn observe(&mut self) {
         let raft = &mut self.node.raft;
         let now = (raft.term, raft.state);
@@ -242,7 +242,7 @@ impl Driver {
         (!nothing).then_some(output)
     }
 
-    /// Moves what waits for nothing any more into the output.
+    /// Moves items that no longer wait for a sync into the output.
     fn release(&mut self, output: &mut Output) {
         let durable = self.durable;
         while let Some(message) = self.held_messages.next(durable) {

@@ -101,7 +101,7 @@ impl Driver {
     ) -> Result<Self, Error> {
         let replica = ReplicaId(config.group.replica);
         let lone = store.members().is_only_voter(replica) && !unverified.is_above(store.last());
-        // The tables may be of when it had company, and the log say that all have left since.
+        // The tables may list other voters that the log has since removed.
         let may_be_alone =
             if mutants::active("alone-by-its-tables-only") { lone } else { store.leaves_alone(replica) };
         let listens = may_be_alone && config.may_have_company && !unverified.is_above(store.last());
@@ -111,7 +111,7 @@ impl Driver {
         }
         let node = RawNode::new(&library_config(&config, applied.index), store, &silent())
             .map_err(|error| corrupt(&config, error.to_string()))?;
-        // Without both, one badly connected replica stops a group that could go on.
+        // Without both, one badly connected replica can stall an otherwise healthy group.
         assert!(node.raft.check_quorum, "CheckQuorumOn");
         assert!(node.raft.pre_vote || mutants::active("pre-vote-off"), "PreVoteOn");
         let mut timeouts = Timeouts::new(config.seed, replica, config.election_ticks);
@@ -122,7 +122,7 @@ impl Driver {
             leader: 0,
             number: 0,
             durable: 0,
-            // Nobody may hear from a replica before it exists on disk.
+            // A replica must not send messages before it exists on disk.
             urgent: u64::from(!records.is_empty()),
             vote: u64::from(!records.is_empty()),
             in_flight: VecDeque::new(),
@@ -164,7 +164,7 @@ impl Driver {
     }
 }
 
-/// A full witness takes nothing that a further checkpoint could follow, so the last one still counts.
+/// Restores a witness's last checkpoint. A full witness accepts no entries that could trigger another.
 fn compact_wanted(replica: ReplicaId, applied: LogId) -> u64 {
     if replica.is_witness() && !mutants::active("witness-forgets-its-checkpoint") { applied.index } else { 0 }
 }
@@ -191,7 +191,7 @@ fn corrupt(config: &Config, why: impl Into<String>) -> Error {
     Error::Corrupt { group: config.group, why: why.into() }
 }
 
-/// What is found or made of a replica before it runs.
+/// A replica's recovered or newly created state.
 struct Opened {
     store: LogStore,
     /// To be written before anything else.
@@ -199,7 +199,7 @@ struct Opened {
     unverified: UnverifiedTail,
 }
 
-/// A replica without entries; `records` and its first state make it exist.
+/// A replica without entries, created by `records` and its first state record.
 fn created(config: &Config, mut records: Vec<Record>, unverified: UnverifiedTail) -> Opened {
     let members = Membership::of_voters(config.voters.iter().copied());
     let hard = HardState { term: unverified.next_term(), ..HardState::default() };
@@ -238,7 +238,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     let mut store = LogStore::new(compacted, entries, hard.clone(), state.membership());
     replay_changes(config, &mut store, applied.index)?;
     let replica = ReplicaId(config.group.replica);
-    // Others may have come after what is applied: the log says so, and they count on this vote too.
+    // Members added after the applied index appear only in the log, and also rely on this vote.
     let was_joined = store.changes_upto(u64::MAX).iter().any(|(index, _)| *index > applied.index);
     let is_heard = was_joined || unverified.is_above(last) || !store.members().is_only_voter(replica);
     if log.tail == Tail::Cut && is_heard && !mutants::active("doubt-not-taken-up") {
@@ -255,7 +255,7 @@ fn recovered(config: &Config, log: GroupLog, applied: LogId) -> Result<Opened, E
     Ok(Opened { store, records, unverified })
 }
 
-/// What the entries up to `applied` have made of the membership.
+/// Applies the membership changes up to `applied`.
 fn replay_changes(config: &Config, store: &mut LogStore, applied: u64) -> Result<(), Error> {
     for (index, change) in store.changes_upto(applied) {
         let (change, _) =
@@ -274,7 +274,7 @@ fn term_at(compacted: LogId, entries: &VecDeque<Entry>, index: u64) -> Option<u6
     before.map_or(Some(compacted.term), |before| entries.get(before).map(|entry| entry.term))
 }
 
-/// The entries after the compaction point, checked to be contiguous and of terms that never fall.
+/// The entries after the compaction point, checked for contiguous indexes and non-decreasing terms.
 fn live_entries(
     config: &Config,
     first: u64,
@@ -327,7 +327,7 @@ fn library_config(config: &Config, applied: u64) -> raft::Config {
         id: config.group.replica,
         election_tick: ticks,
         heartbeat_tick: config.heartbeat_ticks as usize,
-        // Room for every draw of `election`; the library's own draws never take effect.
+        // Covers every timeout from `election`; those that raft-rs draws never take effect.
         min_election_tick: ticks,
         max_election_tick: 4 * ticks + 1,
         applied,

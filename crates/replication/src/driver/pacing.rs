@@ -23,7 +23,7 @@ impl Pacing {
         }
     }
 
-    /// Whether a member may not have had the time to answer.
+    /// Whether the member's last append still counts as in flight.
     pub(super) fn is_awaited(&self, member: u64) -> bool {
         self.0.contains_key(&member)
     }
@@ -37,7 +37,7 @@ impl Pacing {
 }
 
 impl Driver {
-    /// Gives the library a message. A heartbeat's answer always counts for the quorum and for reads.
+    /// Passes a message to raft-rs. A heartbeat response always counts for the quorum and for reads.
     pub(super) fn step_paced(&mut self, message: Message) -> raft::Result<()> {
         let from = message.from;
         let is_early = message.get_msg_type() == MessageType::MsgHeartbeatResponse
@@ -45,7 +45,7 @@ impl Driver {
             && self.pacing.is_awaited(from);
         let waits =
             self.node.raft.mut_prs().get_mut(from).filter(|progress| is_early && progress.is_paused());
-        // The one state in which the library sends nothing, whatever it hears.
+        // The only state in which raft-rs sends nothing, whatever it receives.
         let was = waits.map(|it| (std::mem::replace(&mut it.state, ProgressState::Snapshot), it.paused));
         let stepped = self.node.step(message);
         if let Some(was) = was

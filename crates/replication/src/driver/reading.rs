@@ -11,7 +11,7 @@ use crate::error::Refusal;
 use crate::types::{Event, Outgoing, ReplicaId, Role};
 use crate::wire::{self, Haste};
 
-/// Bytes of a number: of a read of this replica's own, and of each third of another's.
+/// Size of one number in a read context. A local read has one number and a forwarded read three.
 const NUMBER_BYTES: usize = 8;
 
 impl Driver {
@@ -26,7 +26,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Another replica takes this one for its leader.
+    /// Handles a read index request forwarded by another replica.
     pub(super) fn asked_read(&mut self, from: ReplicaId, read: u64, haste: Haste) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);
@@ -34,14 +34,14 @@ impl Driver {
         if self.role() != Role::Established {
             return Err(Refusal::NotEstablished);
         }
-        // The question may come twice: an answer to the first asking must not confirm what came between the two.
+        // The request may be duplicated. Confirming the first copy must not confirm reads that arrived between the two.
         self.reads_asked += 1;
         self.ask_quorum([from.0, read, self.reads_asked].map(u64::to_be_bytes).concat(), haste);
         Ok(())
     }
 
-    /// One heartbeat to each of the others asks for all that came since the last: with the next output, or where
-    /// nobody waits the one that is sent anyway.
+    /// Queues a read. One round of heartbeats confirms all reads since the last round. It goes out with the next output
+    /// or, if no caller is waiting, as the next regular heartbeat.
     fn ask_quorum(&mut self, numbers: Vec<u8>, haste: Haste) {
         let raft = &mut self.node.raft;
         if raft.prs().is_singleton() {
@@ -57,7 +57,7 @@ impl Driver {
         raft.read_only.add_request(committed, message, own);
     }
 
-    /// A leader has answered.
+    /// Handles a leader's read index response.
     pub(super) fn heard_read(&mut self, from: ReplicaId, id: u64, index: u64) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);
@@ -66,7 +66,7 @@ impl Driver {
         Ok(())
     }
 
-    /// A majority follows this leader, or did after it was asked.
+    /// Completes a read, after a quorum has confirmed this leader since the request.
     pub(super) fn read_is_ready(&mut self, read: &ReadState) {
         let (numbers, _) = read.request_ctx.as_chunks::<NUMBER_BYTES>();
         match numbers {

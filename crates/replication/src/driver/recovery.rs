@@ -172,15 +172,15 @@ mod tests {
     use super::elects;
 
     #[test]
-    fn all_voters_together_elect_however_few_they_are() {
+    fn unanimous_vote_elects_for_any_group_size() {
         for voters in 1..=9 {
             assert!(elects(voters, voters, 0) && !elects(voters, voters / 2, voters / 2), "{voters}");
         }
     }
 
     #[test]
-    fn a_majority_without_doubt_elects_and_so_does_one_that_shares_two_with_any_other() {
-        // Voters, the votes needed without doubt, and with.
+    fn election_needs_a_firm_majority_or_two_voters_in_common_with_every_majority() {
+        // Voters, then the votes needed without and with recovering replicas.
         for (voters, firm, any) in [(2, 2, 2), (3, 2, 3), (4, 3, 3), (5, 3, 4), (7, 4, 5), (9, 5, 6)] {
             for votes in 1..=voters {
                 assert_eq!(elects(voters, votes, votes), votes >= firm, "{votes} of {voters}");

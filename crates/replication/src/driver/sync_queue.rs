@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_overtakes_what_was_held_before_it() {
+    fn items_are_released_in_order() {
         let mut held = SyncQueue::new();
         held.hold(2, 'a');
         held.hold(1, 'b');
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_where_there_are_too_many() {
+    fn oldest_items_are_dropped_over_the_limit() {
         let mut held = SyncQueue::new();
         "abc".chars().for_each(|thing| held.hold(1, thing));
         held.keep_newest(2);

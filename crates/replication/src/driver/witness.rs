@@ -23,32 +23,32 @@ use crate::mutants;
 use crate::types::{EntryKind, ReplicaId};
 use crate::wire::Extra;
 
-/// One part in so many of a witness' room is for commands that were proposed before its leader heard that it is full.
-/// A change of members that replaces a lost voter needs its voice, and cannot overtake commands.
+/// A witness reserves one part in this many for commands proposed before the leader learns that it is full. The
+/// membership change that replaces a lost voter needs its acknowledgement and cannot overtake commands.
 const RESERVE_PARTS: u64 = 4;
 
 /// The index up to which every full voter has the log, marked durable.
 #[derive(Debug, Default)]
 pub(super) struct Full {
-    /// As a leader said.
+    /// The value reported by a leader.
     heard: u64,
-    /// What a witness has heard at most, from this leader or one before it.
+    /// Upper bound on the value sent to a witness by this or any earlier leader.
     told: u64,
-    /// Witnesses that told this leader last that they are full. There are two while one takes the other's place.
+    /// Witnesses whose latest response reported them full. There can be two while one replaces the other.
     witnesses: BTreeSet<ReplicaId>,
-    /// How often a witness that leads has asked each voter to take over.
+    /// Leadership transfers that this witness has attempted, per voter.
     asked: BTreeMap<u64, u32>,
 }
 
 impl Full {
-    /// Leaders before this one have told no more than what this replica has itself.
+    /// Earlier leaders cannot have reported more than this replica's last index.
     pub(super) fn begin_term(&mut self, last: u64) {
         self.told = last;
         self.witnesses.clear();
         self.asked.clear();
     }
 
-    /// A member has answered this leader.
+    /// Records whether a member's response reports it full.
     pub(super) fn heard_of_room(&mut self, from: ReplicaId, said: Extra) {
         if said.full && from.is_witness() {
             self.witnesses.insert(from);
@@ -67,7 +67,7 @@ impl Driver {
         self.replica().is_witness()
     }
 
-    /// Whether entries stay here until every voter with a state has them.
+    /// Whether this replica retains entries until every full voter has them.
     pub(super) fn keeps_for_others(&self) -> bool {
         self.is_witness() && !mutants::active("witness-lets-go-as-others-do")
     }
@@ -99,14 +99,14 @@ impl Driver {
         }
     }
 
-    /// The same as [`Self::in_full_now`], to be told to others.
+    /// Returns [`Self::in_full_now`] and records it as sent to peers.
     pub(super) fn say_in_full(&mut self) -> u64 {
         let in_full = self.in_full_now();
         self.full.told = self.full.told.max(in_full);
         in_full
     }
 
-    /// A leader has said it.
+    /// Handles a leader's `in_full` index.
     pub(super) fn heard_in_full(&mut self, upto: u64) {
         if upto <= self.full.heard {
             return;
@@ -117,11 +117,11 @@ impl Driver {
         }
     }
 
-    /// Whether every voter with a state has the log up to a committed entry, at which these were the members. Nobody may
-    /// be left to say so; but what was committed without the witness' voice, both of two others have acknowledged.
+    /// Whether every full voter has the log up to the committed entry `index`, which had this membership. There may be
+    /// no leader left to report it, but an entry committed without the witness was acknowledged by both other voters.
     pub(super) fn is_in_full(&self, index: u64, members: &Membership) -> bool {
         let with_state = members.voters.iter().filter(|voter| !voter.is_witness()).count();
-        // A learner with a state may lack it, and be a voter soon.
+        // A non-witness learner may lack the entry and be promoted soon.
         let is_third = !members.is_joint()
             && members.voters.contains(&self.replica())
             && (members.voters.len(), with_state) == (3, 2)
@@ -135,8 +135,8 @@ impl Driver {
         !has_witness || replica.is_witness() || self.matched_by(replica) >= self.full.told
     }
 
-    /// Whether a replica that is to vote can take the change that says so. A witness that lacks little may have no
-    /// room for it, and beside a lost voter never would.
+    /// Whether a replica can accept the entry that promotes it. A witness that lags even slightly may have no space for
+    /// it, and would never free any while a voter is lost.
     pub(super) fn has_room_to_vote(&self, replica: ReplicaId) -> bool {
         let has_room =
             self.matched_by(replica) >= self.recent_end() && !self.full.witnesses.contains(&replica);
@@ -183,7 +183,7 @@ impl Driver {
         message
     }
 
-    /// A witness that leads brings another voter up to date, which leads from then on.
+    /// If this witness leads, catches up another voter and transfers leadership to it.
     pub(super) fn hand_on(&mut self) {
         let raft = &self.node.raft;
         let leads = self.is_witness() && self.is_leader() && raft.lead_transferee.is_none();
@@ -192,7 +192,7 @@ impl Driver {
         }
         let heirs = self.members().voters.iter().filter(|voter| !voter.is_witness());
         let answers = heirs.filter_map(|heir| Some((raft.prs().get(heir.0)?, heir.0)));
-        // One that has answered may be gone by now: each has its turn.
+        // A voter may have failed since it responded, so try each in turn.
         let worth = |matched: u64, heir: u64| (Reverse(self.full.asked.get(&heir).copied()), matched);
         let best = answers.filter(|(it, _)| it.matched > 0).max_by_key(|(it, heir)| worth(it.matched, *heir));
         if let Some((_, heir)) = best {

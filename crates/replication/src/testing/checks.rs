@@ -1,24 +1,24 @@
-//! What must hold of all replicas together, checked after every step of a toy cluster.
+//! Cross-replica invariants, checked after every step of the in-memory cluster.
 //!
-//! | invariant              | sentence                                                               |
+//! | invariant              | statement                                                              |
 //! |------------------------|------------------------------------------------------------------------|
 //! | ElectionSafety         | a term has at most one leader                                          |
 //! | LogMatching            | entries of one index and term are equal, and so is all before them     |
 //! | CommittedImmutable     | an index, once committed anywhere, is committed with the same entry    |
-//! | CommittedOnQuorum      | what is given out as committed is durable on a majority, or was, of    |
+//! | CommittedOnQuorum      | an entry emitted as committed is or was durable on a majority of       |
 //! |                        | each half of the membership, or of the one before the last change      |
-//! | CommittedIsDurableHere | ... and on the replica that gives it out                               |
-//! | OneChangeAhead         | a restart finds at most one change of members beyond what it calls     |
-//! |                        | committed: its quorums share a half with everybody's                   |
-//! | MembersAsCommitted     | who takes part is what the committed changes say, after restarts too   |
-//! | SettledIsKept          | a restart finds the members that a replica calls settled, or newer     |
-//! | LeaderCompleteness     | an established leader has given out all that was committed before      |
-//! | CommittedAfterTerm     | ... which has its term on disk by then                                 |
-//! | TermQuietWhileAlone    | a replica that nobody answers does not raise its term                  |
+//! | CommittedIsDurableHere | ... and on the replica that emits it                                   |
+//! | OneChangeAhead         | a restart finds at most one membership change beyond its commit        |
+//! |                        | index, so its membership shares a half with every other replica's      |
+//! | MembersAsCommitted     | the membership matches the committed changes, after restarts too       |
+//! | SettledIsKept          | a restart finds the replica's settled membership, or a newer one       |
+//! | LeaderCompleteness     | an established leader has emitted all previously committed entries     |
+//! | CommittedAfterTerm     | a replica's term is durable before it emits committed entries          |
+//! | TermQuietWhileAlone    | an isolated replica does not raise its term                            |
 //! | WitnessNeverServes     | a witness is never established                                         |
-//! | WitnessHasWhatIsLacked | a witness has every entry that some voter with a state lacks           |
+//! | WitnessHasWhatIsLacked | a witness has every entry that some full voter lacks                   |
 //!
-//! Not here: the runs (`cluster`). A check reports; it never changes anything.
+//! Checks only report; they never change the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,13 +33,13 @@ use crate::format::{EntryBytes, StateBytes};
 use crate::membership::{Change, Membership};
 use crate::types::{CommittedEntry, EntryKind, LogId, ReplicaId, Role};
 
-/// An invariant that does not hold, and what was seen.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant}: {detail}")]
 pub struct Violation {
     /// Its name in the table above.
     pub invariant: &'static str,
-    /// Both values.
+    /// The conflicting values.
     pub detail: String,
 }
 
@@ -47,7 +47,7 @@ fn require(holds: bool, invariant: &'static str, detail: impl FnOnce() -> String
     if holds { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
-/// What has been seen of all replicas so far.
+/// The observed history of all replicas.
 #[derive(Debug, Default)]
 pub struct Checks {
     leaders: BTreeMap<u64, u64>,
@@ -57,9 +57,9 @@ pub struct Checks {
     committed: Vec<CommittedEntry>,
     /// The term of the last entry each replica has written, by index.
     terms: BTreeMap<u64, BTreeMap<u64, u64>>,
-    /// What replicas had before it rotted.
+    /// Each replica's log before it was corrupted.
     rotted: BTreeMap<u64, MemoryLog>,
-    /// Who takes part, from which index on.
+    /// Memberships by the index at which they take effect.
     members: BTreeMap<u64, Membership>,
 }
 
@@ -70,7 +70,7 @@ impl Checks {
         Self { members: BTreeMap::from([(0, first)]), ..Self::default() }
     }
 
-    /// Who took part, from which index on.
+    /// Memberships by the index at which they took effect.
     pub fn members(&self) -> &BTreeMap<u64, Membership> {
         &self.members
     }
@@ -81,7 +81,7 @@ impl Checks {
         newest.and_then(|(_, members)| members.halves().map(BTreeSet::len).min()).unwrap_or(0)
     }
 
-    /// A replica takes these to be members as of `index`.
+    /// Checks a replica's membership as of `index`.
     pub fn on_members(&self, replica: u64, index: u64, members: &Membership) -> Result<(), Violation> {
         let known = self.members.range(..=index).next_back().map(|(_, members)| members);
         require(known == Some(members), "MembersAsCommitted", || {
@@ -89,8 +89,8 @@ impl Checks {
         })
     }
 
-    /// A replica would tell others that these take part, and whoever does not may go. Its state on disk is as of
-    /// `checkpoint`.
+    /// Checks that a replica's settled membership would survive a restart from its on-disk state at `checkpoint`.
+    /// Replicas outside that membership may be removed.
     pub fn on_settled(
         &self,
         (replica, log): (u64, &MemoryLog),
@@ -103,12 +103,12 @@ impl Checks {
         })
     }
 
-    /// How many entries are known to be committed.
+    /// The entries known to be committed.
     pub fn committed(&self) -> &[CommittedEntry] {
         &self.committed
     }
 
-    /// A replica has this role in this term.
+    /// Checks a replica's role in a term.
     pub fn on_role(&mut self, replica: u64, role: Role, term: u64) -> Result<(), Violation> {
         if !matches!(role, Role::Elected | Role::Established) {
             return Ok(());
@@ -120,7 +120,7 @@ impl Checks {
         require(first == replica, "ElectionSafety", || format!("{first} and {replica} lead in term {term}"))
     }
 
-    /// This is what a witness has on disk, while `others` say what voters have.
+    /// Checks a witness's durable log against the voters' logs, which `others` provides.
     pub fn on_witness<'a>(
         &self,
         (witness, log): (u64, &MemoryLog),
@@ -138,7 +138,7 @@ impl Checks {
         Ok(())
     }
 
-    /// A replica writes records.
+    /// Checks the records that a replica writes.
     pub fn on_records(&mut self, replica: u64, records: &[Record]) -> Result<(), Violation> {
         for record in records {
             match record {
@@ -174,7 +174,7 @@ impl Checks {
         })
     }
 
-    /// A replica has crashed, and this is what its disk kept.
+    /// Checks the log that survived a replica's crash.
     pub fn on_crash(&mut self, replica: u64, log: &MemoryLog) -> Result<(), Violation> {
         let Some(log) = log.durable() else { return Ok(()) };
         let terms = self.terms.entry(replica).or_default();
@@ -188,12 +188,12 @@ impl Checks {
         require(ahead.len() <= 1, "OneChangeAhead", || format!("{replica} has {ahead:?}"))
     }
 
-    /// What a replica had is about to rot.
+    /// Saves a replica's log before it is corrupted.
     pub fn on_rot(&mut self, replica: u64, log: &MemoryLog) {
         self.rotted.insert(replica, log.clone());
     }
 
-    /// A replica gives an entry out; `logs` are those of all voters.
+    /// Checks an entry that a replica emits as committed; `logs` are those of all voters.
     pub fn on_committed(
         &mut self,
         replica: u64,
@@ -220,7 +220,7 @@ impl Checks {
         };
         let holders: BTreeSet<_> =
             logs.iter().filter(holds).map(|(replica, _)| ReplicaId(*replica)).collect();
-        // A change counts once a leader has given it out, so the last before this may not have.
+        // A change takes effect once a leader emits it, so the latest one may not be in effect yet.
         let mut in_force = self.members.range(..id.index).rev().take(2).map(|(_, members)| members);
         let is_majority = |half: &BTreeSet<ReplicaId>| 2 * half.intersection(&holders).count() > half.len();
         let agrees = in_force.any(|members| members.halves().all(is_majority));
@@ -247,7 +247,7 @@ impl Checks {
         Ok(())
     }
 
-    /// A replica is established in `term`, having given out everything up to `emitted`.
+    /// Checks a leader that became established in `term` after emitting entries up to `emitted`.
     pub fn on_established(&mut self, replica: u64, term: u64, emitted: u64) -> Result<(), Violation> {
         let earlier = self.committed.iter().rev().find(|entry| entry.id.term < term);
         let earlier = earlier.map_or(0, |entry| entry.id.index);
@@ -256,14 +256,14 @@ impl Checks {
         })
     }
 
-    /// A replica gives entries out while its term is `term`, and `durable` on its disk.
+    /// Checks that a replica emits entries only when its `term` equals the `durable` one.
     pub fn on_given_out(&self, replica: u64, term: u64, durable: u64) -> Result<(), Violation> {
         require(term == durable, "CommittedAfterTerm", || {
             format!("{replica} is in term {term}, its disk in {durable}")
         })
     }
 
-    /// A replica was alone for some elections' time.
+    /// Checks the term of a replica that was isolated for several election timeouts.
     pub fn on_alone(&self, replica: u64, before: u64, after: u64) -> Result<(), Violation> {
         require(before == after, "TermQuietWhileAlone", || {
             format!("{replica} went from term {before} to {after}")

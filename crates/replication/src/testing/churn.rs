@@ -1,11 +1,9 @@
-//! Members of a toy cluster that come and go, and states that are carried from one to another.
-//!
-//! Not here: the other faults (`cluster`), and what must hold (`checks`).
+//! Membership changes and snapshot transfers in the in-memory cluster.
 
 use super::{Cluster, Violation};
 use crate::{Input, LogId, MemberChange, Membership, ReplicaId};
 
-/// A state on its way.
+/// A snapshot in flight.
 #[derive(Debug, Clone)]
 pub(super) struct Carried {
     pub(super) to: u64,
@@ -15,7 +13,7 @@ pub(super) struct Carried {
 
 impl Cluster {
     pub(super) fn change(&mut self, id: u64) -> Result<(), Violation> {
-        // Mostly where it may succeed.
+        // Prefer the leader, where the request can succeed.
         let id = self.leader().filter(|_| self.random.percent(80)).unwrap_or(id);
         match self.random.below(4) {
             0 => {
@@ -33,13 +31,13 @@ impl Cluster {
                 }
                 let to = carried.to;
                 self.bring(carried)?;
-                // The moment at which two things on one disk must agree.
+                // A crash here tests that the snapshot and the log agree on disk.
                 if self.random.percent(10) { self.crash(to) } else { Ok(()) }
             }
         }
     }
 
-    /// One or two wishes that leave three voters, so that no replica is ever the only one to know.
+    /// One or two changes that leave at least three voters, so that no replica holds the only copy.
     fn wishes(&mut self, id: u64) -> Vec<MemberChange> {
         let members = self.group(id).map(|group| group.members().clone()).unwrap_or_default();
         let mut wishes = Vec::new();
@@ -62,7 +60,7 @@ impl Cluster {
         wishes
     }
 
-    /// A leader's state leaves for every member that needs it.
+    /// Sends the leader's snapshot to every member that needs one.
     pub(super) fn carry(&mut self, id: u64) -> Result<(), Violation> {
         let wants = self.group(id).map(|group| group.wants_snapshot()).unwrap_or_default();
         for (to, at_least) in wants {
@@ -80,7 +78,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A state arrives.
+    /// Delivers a snapshot.
     pub(super) fn bring(&mut self, carried: Carried) -> Result<(), Violation> {
         let Carried { to, id, membership } = carried;
         let Some(group) = self.group(to) else { return Ok(()) };

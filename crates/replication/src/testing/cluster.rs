@@ -1,8 +1,7 @@
-//! Replicas of one group, a network that loses, doubles, delays and reorders, disks that answer
-//! late, and crashes that keep a prefix of what was not durable.
+//! An in-memory Raft group. The network drops, duplicates, delays and reorders messages, disks sync late, and a crash
+//! keeps a prefix of the unsynced writes.
 //!
-//! Not here: what must hold (`checks`). Every choice comes from one generator, in one order, so a
-//! seed is a run; `digest` is the same for two runs of one seed.
+//! All choices come from one generator in a fixed order, so the same seed gives the same run and `digest`.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -16,36 +15,36 @@ use crate::{
     Config, CorruptReplica, Error, Event, Group, Input, LogId, Outgoing, Output, ReplicaId, Role, SyncLevel,
 };
 
-/// How often things go wrong, in a thousand of the steps in which they could.
+/// Fault rates, per thousand opportunities.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Faults {
     /// A message is lost.
     pub lost: usize,
-    /// A message arrives and stays on its way too.
+    /// A message is delivered and also stays in flight.
     pub doubled: usize,
-    /// A step is a crash of one replica.
+    /// One replica crashes.
     pub crash: usize,
-    /// A crash comes with rot of what was durable last, as long as no other replica has lost anything.
+    /// A crash also corrupts the last synced write, unless another replica has lost data.
     pub rot: usize,
-    /// A step is a power cut of all.
+    /// All replicas lose power.
     pub power_cut: usize,
-    /// A step cuts or mends a one-way link.
+    /// A one-way link is cut or restored.
     pub links: usize,
-    /// A step leaves one replica alone for several elections' time.
+    /// One replica is isolated for several election timeouts.
     pub alone: usize,
-    /// A step asks for other members, carries a state over, or brings one that is on its way. With
-    /// this there are spare replicas, and few entries are held for members that are behind.
+    /// A membership change is requested, or a snapshot is sent or delivered. A non-zero rate also adds spare replicas
+    /// and lowers log retention for lagging members.
     pub members: usize,
 }
 
 impl Faults {
-    /// None at all.
+    /// No faults.
     pub const NONE: Self =
         Self { lost: 0, doubled: 0, crash: 0, rot: 0, power_cut: 0, links: 0, alone: 0, members: 0 };
-    /// Enough of everything.
+    /// All faults, with fixed membership.
     pub const SOME: Self =
         Self { lost: 50, doubled: 50, crash: 4, rot: 300, power_cut: 1, links: 5, alone: 1, members: 0 };
-    /// Enough of everything, and members come and go.
+    /// All faults, plus membership changes.
     pub const CHURN: Self = Self { members: 150, ..Self::SOME };
 }
 
@@ -54,44 +53,44 @@ pub(super) struct Replica {
     /// `None` while it is down.
     pub(super) group: Option<Group>,
     pub(super) log: MemoryLog,
-    /// Its log is damaged: it stays down until a candidate covers it.
+    /// Set if its log is corrupt; it stays down until a candidate covers it.
     pub(super) suspect: Option<CorruptReplica>,
     /// The newest output that was written, and the newest that a sync has covered.
     written: u64,
     synced: u64,
-    /// The log has to vouch for what was written since the last sync.
+    /// Writes since the last sync need a durability marker.
     vouch: bool,
-    /// The last index given out, and the last that a restart need not see again.
+    /// The last emitted entry, and the last that a restart need not replay.
     pub(super) emitted: LogId,
     pub(super) checkpoint: LogId,
-    /// A state of another replica, apart from its own.
+    /// A received snapshot, staged separately from its own state.
     pub(super) staged: Option<LogId>,
-    /// Ticks that it was not given since it dozes.
+    /// Ticks skipped in idle mode.
     pub(super) dozed: usize,
 }
 
-/// Replicas that are there to become members.
+/// Extra replicas available for membership changes.
 const SPARES: u64 = 2;
 
 /// The voter of [`Cluster::with_witness`] that keeps no state.
 pub const WITNESS: ReplicaId = ReplicaId(ReplicaId::WITNESSES_FROM);
 
-/// The whole toy world.
+/// The replicas, their disks and the network.
 #[derive(Debug)]
 pub struct Cluster {
     pub(super) random: Random,
     pub(super) faults: Faults,
     seed: u64,
-    /// The first voters, and all replicas there are.
+    /// The initial voters, then all replicas.
     voters: Vec<ReplicaId>,
     pub(super) all: Vec<ReplicaId>,
     pub(super) replicas: BTreeMap<u64, Replica>,
     pub(super) network: Vec<(u64, Outgoing)>,
     pub(super) carried: Vec<Carried>,
-    /// So many ticks a state takes on its way, and how many of them are over.
+    /// A snapshot transfer's duration and elapsed time, in ticks.
     pub(super) carrying_ticks: (usize, usize),
     installed: usize,
-    /// Answers to reads: the replica, its number for the read, and how far it must see.
+    /// Read index responses: replica, read id and index.
     reads: Vec<(u64, u64, u64)>,
     /// One-way links that lose everything.
     pub(super) cut: Vec<(u64, u64)>,
@@ -99,7 +98,7 @@ pub struct Cluster {
     proposed: u64,
     /// The replica that has lost something durable.
     rotted: Option<u64>,
-    /// The step at hand is an answer of a disk.
+    /// Whether the current input reports a completed sync.
     answering: bool,
     digest: u64,
 }
@@ -111,7 +110,7 @@ impl Cluster {
         Self::of(seed, numbers(1, voters), numbers(voters + 1, SPARES), faults)
     }
 
-    /// Two voters with a state and [`WITNESS`]; the spare ones are another of each kind.
+    /// Two full voters and [`WITNESS`], with one spare of each kind.
     pub fn with_witness(seed: u64, faults: Faults) -> Result<Self, Violation> {
         let spare = ReplicaId(WITNESS.0 + 1);
         Self::of(seed, vec![ReplicaId(1), ReplicaId(2), WITNESS], vec![ReplicaId(3), spare], faults)
@@ -163,27 +162,27 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// What all replicas together have shown.
+    /// The invariant checker and its observations.
     pub fn checks(&self) -> &Checks {
         &self.checks
     }
 
-    /// How many states took the place of a log.
+    /// Number of snapshots installed.
     pub fn installed(&self) -> usize {
         self.installed
     }
 
-    /// What replicas were told of reads: who, its number for the read, and how far it must see.
+    /// Read index responses: replica, read id and index.
     pub fn reads(&self) -> &[(u64, u64, u64)] {
         &self.reads
     }
 
-    /// A number that depends on everything that happened.
+    /// A hash of the whole run.
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The replica that is established, if one is; of two, the one in the later term.
+    /// The established leader with the highest term, if any.
     pub fn leader(&self) -> Option<u64> {
         let leads = |replica: &Replica| {
             let group = replica.group.as_ref().filter(|group| group.role() == Role::Established);
@@ -198,7 +197,7 @@ impl Cluster {
         self.replicas.get_mut(&id).and_then(|replica| replica.group.as_mut())
     }
 
-    /// This many random steps.
+    /// Runs this many random steps.
     pub fn run(&mut self, steps: usize) -> Result<(), Violation> {
         for _ in 0..steps {
             self.random_step()?;
@@ -235,7 +234,7 @@ impl Cluster {
         }
     }
 
-    /// A replica's caller needs nothing any more of what was given out.
+    /// Checkpoints a replica at its last emitted entry and requests compaction.
     pub fn checkpoint(&mut self, id: u64) -> Result<(), Violation> {
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         replica.checkpoint = replica.emitted;
@@ -243,7 +242,7 @@ impl Cluster {
         self.step(id, Input::Compact { upto })
     }
 
-    /// Somebody asks for votes: what is promised now must not be forgotten.
+    /// Whether a candidate is requesting votes, which must then survive a crash.
     fn is_electing(&self) -> bool {
         let mut groups = self.replicas.values().filter_map(|replica| replica.group.as_ref());
         groups.any(|group| group.role() == Role::Candidate)
@@ -269,7 +268,7 @@ impl Cluster {
     pub(super) fn config(&self, id: u64) -> Config {
         let mut config = Config::new(GroupKey { partition: 1, lineage: 1, replica: id }, self.voters.clone());
         config.seed = self.seed;
-        // Soon, so that groups doze in the middle of everything.
+        // Short, so that idle mode overlaps with the faults.
         config.doze_ticks = 4;
         // Small, so that one batch takes several messages and several outputs.
         config.limits.message_bytes_max = 100;
@@ -308,7 +307,7 @@ impl Cluster {
         self.take_outputs(id)
     }
 
-    /// One is lost, and stays so until it is started again.
+    /// Crashes a replica. It stays down until restarted.
     pub fn crash(&mut self, id: u64) -> Result<(), Violation> {
         let rots = self.random.per_mille(self.faults.rot) && self.may_rot(id);
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
@@ -333,8 +332,7 @@ impl Cluster {
         self.checks.on_crash(id, &replica.log)
     }
 
-    /// Only one replica at a time may have lost what it acknowledged, and a lone one never: those
-    /// are faults that are not tolerated.
+    /// Keeps within the fault model: only one replica at a time may lose acknowledged entries, and never a sole voter.
     fn may_rot(&self, id: u64) -> bool {
         let sound = |id| {
             let group = self.replicas.get(&id).and_then(|replica| replica.group.as_ref());
@@ -345,10 +343,10 @@ impl Cluster {
     }
 
     pub(super) fn step(&mut self, id: u64, input: Input) -> Result<(), Violation> {
-        // What was held for an earlier term may come out while a later one is on its way to disk.
+        // Items queued in an earlier term may be emitted while a later term is still being persisted.
         self.answering = matches!(input, Input::Persisted { .. });
         let Some(group) = self.group(id) else { return Ok(()) };
-        // A refusal is the right answer to much of what happens here.
+        // Many of these inputs are expected to be rejected.
         if let Err(error @ Error::Stopped { .. }) = group.step(input) {
             return Err(stopped(id, &error));
         }
@@ -388,7 +386,7 @@ impl Cluster {
         if self.network.is_empty() {
             return Ok(());
         }
-        // Mostly old messages, so that things move; sometimes any.
+        // Usually deliver an old message, to make progress; sometimes any.
         let reach = if self.random.percent(20) { self.network.len() } else { self.network.len().min(4) };
         let at = self.random.below(reach);
         let (from, message) = if self.random.per_mille(self.faults.doubled) {
@@ -405,7 +403,7 @@ impl Cluster {
         self.step(message.to.0, Input::Message { from: ReplicaId(from), bytes: message.bytes })
     }
 
-    /// Nobody hears a replica and it hears nobody, for several elections' time.
+    /// Isolates a replica for several election timeouts.
     fn leave_alone(&mut self, id: u64) -> Result<(), Violation> {
         if self.all.len() == 1 || self.replicas.get(&id).is_none_or(|replica| replica.group.is_none()) {
             return Ok(());
@@ -475,7 +473,7 @@ impl Cluster {
                 self.reads.push((id, read, index));
                 Ok(())
             }
-            // Nobody sums here.
+            // This cluster reports no digests.
             Event::Differs { .. } | Event::Deposed | Event::LeaderIs(_) => Ok(()),
         }
     }
@@ -527,7 +525,7 @@ impl Cluster {
         self.digest = digest.finish();
     }
 
-    /// One loses power, and what it made durable last rots.
+    /// Crashes a replica and corrupts its last synced write.
     pub fn rot(&mut self, id: u64) -> Result<(), Violation> {
         let rot = std::mem::replace(&mut self.faults.rot, 1000);
         self.crash(id)?;
@@ -535,12 +533,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// All lose power.
+    /// Crashes all replicas.
     pub fn power_cut(&mut self) -> Result<(), Violation> {
         self.all.clone().into_iter().try_for_each(|voter| self.crash(voter.0))
     }
 
-    /// A replica that is down finds that a tail of its log was cut off.
+    /// Marks the tail of a stopped replica's log as truncated.
     pub fn doubt(&mut self, id: u64) {
         if let Some(replica) = self.replicas.get_mut(&id) {
             replica.log.cut();
@@ -552,7 +550,7 @@ impl Cluster {
         ids.iter().try_for_each(|id| self.start(*id))
     }
 
-    /// Proposes at one replica; false where it refuses.
+    /// Proposes at one replica, and returns whether it accepted.
     pub fn propose_at(&mut self, id: u64, data: &'static str) -> Result<bool, Violation> {
         let data = Bytes::from_static(data.as_bytes());
         let taken = self.group(id).is_some_and(|group| group.propose(data).is_ok());
@@ -560,7 +558,7 @@ impl Cluster {
         Ok(taken)
     }
 
-    /// Lets something happen to one replica.
+    /// Applies an input to one replica.
     pub fn input(&mut self, id: u64, input: Input) -> Result<(), Violation> {
         self.step(id, input)
     }

@@ -1,12 +1,12 @@
-//! Logs of a toy cluster that are damaged before their end, and replicas that begin blank for it.
+//! Mid-log corruption in the in-memory cluster, and the resulting wipe and resync.
 //!
-//! Not here: rot of the very last write, which passes for a torn one (`cluster`).
+//! Corruption of the last write, which looks like a torn write, is in `cluster`.
 
 use super::{Cluster, Violation};
 use crate::{CorruptReplica, Group, LogId, Outgoing, ReplicaId};
 
 impl Cluster {
-    /// A replica stops, and finds its log damaged. `false`: it has no entries, and only stops.
+    /// Stops a replica and corrupts its log. Without entries it only stops, and this returns `false`.
     pub fn damage(&mut self, id: u64) -> Result<bool, Violation> {
         self.crash(id)?;
         let group = self.config(id).group;
@@ -15,17 +15,17 @@ impl Cluster {
         Ok(replica.suspect.is_some())
     }
 
-    /// A replica as it would start from a copy of its disk that is made now, before any checkpoint. It is no part of the cluster.
+    /// Opens a replica outside the cluster from a copy of this one's current disk, ignoring checkpoints.
     pub fn copy_of(&self, id: u64) -> Option<Group> {
         Group::open(self.config(id), self.replicas.get(&id)?.log.durable().cloned(), LogId::default()).ok()
     }
 
-    /// The replicas that are damaged and have not begun blank.
+    /// The corrupt replicas that have not been wiped yet.
     pub fn suspects(&self) -> Vec<u64> {
         self.replicas.iter().filter(|(_, replica)| replica.suspect.is_some()).map(|(id, _)| *id).collect()
     }
 
-    /// Does with a message for a suspect what a server does.
+    /// Handles a message for a corrupt replica as the server does.
     pub(super) fn tell_suspect(&mut self, from: u64, message: &Outgoing) -> Result<(), Violation> {
         let id = message.to.0;
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
@@ -35,7 +35,7 @@ impl Cluster {
         self.checks.on_rot(id, &replica.log);
         (replica.checkpoint, replica.staged) = (LogId::default(), None);
         self.begin(id, Group::open_blank(self.config(id), suspect))?;
-        // The WAL takes an append whole or not at all; this one may keep a part.
+        // WAL appends are atomic, but the in-memory log could keep a prefix.
         self.sync(id)
     }
 }

@@ -1,6 +1,5 @@
-//! Messages that no correct replica sends, made out of ones that it did send.
-//!
-//! Not here: whether they are refused; a group must survive them either way.
+//! Mutates real messages into ones that no correct replica sends. A group must survive them, whether or not it rejects
+//! them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -8,7 +7,7 @@ use prost::Message as _;
 use super::Random;
 use crate::wire::Envelope;
 
-/// Another form of a message of this crate: some fields changed, or some bytes.
+/// The message with some fields or bytes changed.
 pub fn twisted(bytes: &Bytes, random: &mut Random) -> Bytes {
     let Ok(mut envelope) = Envelope::decode(bytes.clone()) else { return noise(random) };
     match random.below(10) {
@@ -70,7 +69,7 @@ fn twist(envelope: &mut Envelope, random: &mut Random) {
     *field = near(*field, random);
 }
 
-/// A little more or less, nothing, or absurdly much.
+/// A nearby value, zero, or a huge value.
 fn near(value: u64, random: &mut Random) -> u64 {
     match random.below(24) {
         0 => 0,

@@ -1,6 +1,4 @@
-//! Links of a toy cluster that are cut and mended.
-//!
-//! Not here: what becomes of a message on a link that holds (`cluster`).
+//! Network partitions in the in-memory cluster.
 
 use super::Cluster;
 
@@ -25,7 +23,7 @@ impl Cluster {
         self.cut = vec![(one, other), (other, one)];
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub fn mend(&mut self) {
         self.cut.clear();
     }

@@ -1,8 +1,7 @@
-//! What a WAL keeps of one group, in memory, with a line between durable and not.
+//! An in-memory WAL for one group, which separates durable from unsynced records.
 //!
-//! Not here: frames and segments. A crash keeps a prefix of what was not durable, which is what a torn
-//! tail leaves. What the newest sync made durable may rot and pass for such a tail, unless it was
-//! vouched for.
+//! A crash keeps a prefix of the unsynced records, like a torn tail. Corruption of the last synced records also looks
+//! like a torn tail, unless a durability marker covers them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -12,7 +11,7 @@ use storage::{GroupLog, Record, Remains};
 use crate::format::{EntryBytes, StateBytes, kind_of};
 use crate::types::{EntryKind, LogId};
 
-/// What was proposed, if this entry of a [`Record::Entries`] holds that.
+/// The command in an entry of a [`Record::Entries`], if it has one.
 pub fn proposed(entry: &Bytes) -> Option<Bytes> {
     let entry = EntryBytes::decode(entry.clone()).ok()?.entry(0).ok()?;
     (kind_of(&entry) == EntryKind::Command).then_some(entry.data)
@@ -23,7 +22,7 @@ pub fn proposed(entry: &Bytes) -> Option<Bytes> {
 pub struct MemoryLog {
     durable: Option<GroupLog>,
     pending: Vec<Record>,
-    /// What was durable before the newest sync; none where the log has vouched for that.
+    /// The durable log before the last sync; `None` once a durability marker covers that sync.
     before: Option<GroupLog>,
 }
 
@@ -41,40 +40,39 @@ impl MemoryLog {
         self.crash(usize::MAX);
     }
 
-    /// Makes everything written durable, and vouches for it.
+    /// Syncs and writes a durability marker.
     pub fn vouch(&mut self) {
         self.sync();
         self.before = None;
     }
 
-    /// Loses what is not durable, apart from the first `kept` records.
+    /// Drops all unsynced records except the first `kept`.
     pub fn crash(&mut self, kept: usize) {
         for record in self.pending.drain(..).take(kept) {
             take(&mut self.durable, record);
         }
     }
 
-    /// What was lost has left a trace: a tail is cut off.
+    /// Marks the tail as truncated.
     pub fn cut(&mut self) {
         if let Some(log) = &mut self.durable {
             log.tail = Tail::Cut;
         }
     }
 
-    /// What would be left if the newest sync's records rotted: where they are not vouched for, they
-    /// pass for a torn tail.
+    /// The log after corruption of the last synced records, which look like a torn tail if they have no marker.
     pub fn rotted(&self) -> Option<Self> {
         let durable = self.before.clone().map(|log| GroupLog { tail: Tail::Cut, ..log })?;
         Some(Self { durable: Some(durable), ..Self::default() })
     }
 
-    /// What a restart would find if something before the end were damaged.
+    /// What a restart would find after mid-log corruption.
     pub fn remains(&self) -> Option<Remains> {
         let log = self.durable.as_ref()?;
         Some(Remains { state: log.state.clone()?, index: log.last(), entry: log.entries.last()?.clone() })
     }
 
-    /// Records that are not durable.
+    /// Number of unsynced records.
     pub fn pending(&self) -> usize {
         self.pending.len()
     }

@@ -1,14 +1,13 @@
-//! A toy world for groups: a log in memory, a network that misbehaves, and the checks that Raft
-//! must pass in it. One seed, one run.
+//! A deterministic in-memory cluster with a faulty network and Raft invariant checks.
 //!
 //! - [`hostile`]: messages that no correct replica sends.
-//! - [`memory_log`]: what a WAL keeps, with a line between durable and not.
+//! - [`memory_log`]: an in-memory WAL that separates durable from unsynced records.
 //! - [`random`]: the generator behind every choice.
-//! - [`cluster`]: replicas, messages and faults; `links`: cut and mended; `churn`: members that come and go;
-//!   `time`: how it passes; `damage`: logs that rot before their end.
-//! - [`checks`]: what must hold after every step; [`written`]: what a log says to those who check it.
+//! - [`cluster`]: replicas, messages and faults; `links`: network partitions; `churn`: membership changes;
+//!   `time`: ticks; `damage`: mid-log corruption.
+//! - [`checks`]: invariants checked after every step; [`written`]: log inspection for checkers.
 //!
-//! Not here: the real WAL, tables and partitions; crate `sim` runs those.
+//! The `sim` crate runs the real WAL, tables and partitions.
 
 pub mod checks;
 mod churn;

@@ -1,8 +1,8 @@
 //! A small seeded generator, so that a run depends on nothing but its seed.
 //!
-//! Not here: anything that must not be guessed; this is splitmix64.
+//! It uses splitmix64 and is not cryptographically secure.
 
-/// Numbers that depend on the seed only.
+/// A deterministic random number generator.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 

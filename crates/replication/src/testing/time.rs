@@ -1,15 +1,13 @@
-//! Time that passes in a toy cluster: a tick for one replica, and quiet until all agree.
-//!
-//! Not here: what goes wrong meanwhile (`cluster`).
+//! Advances time in the in-memory cluster, by single ticks or until the replicas converge.
 
 use super::{Cluster, Violation};
 use crate::{Group, Input, ReplicaId};
 
-/// Of so many ticks, one that dozes gets one.
+/// An idle replica receives one in this many ticks.
 pub const SLOWLY: usize = 10;
 
 impl Cluster {
-    /// Time passes for one of them, slowly where it dozes.
+    /// Ticks one replica, at a reduced rate if it is idle.
     pub(super) fn tick(&mut self, id: u64) -> Result<(), Violation> {
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         replica.dozed += 1;
@@ -20,7 +18,7 @@ impl Cluster {
         self.step(id, Input::Tick)
     }
 
-    /// Mends everything and lets time pass until all have everything, or says that they do not.
+    /// Heals all faults and ticks until every replica has caught up. Fails if they do not.
     pub fn converge(&mut self) -> Result<(), Violation> {
         self.cut.clear();
         for _ in 0..400 {
@@ -41,12 +39,12 @@ impl Cluster {
         Err(Violation { invariant: "Converges", detail })
     }
 
-    /// Lets this much time pass with no new faults: ticks, disks answer, messages arrive.
+    /// Runs ticks with no new faults, completing syncs and delivering messages.
     pub fn rest(&mut self, ticks: usize) -> Result<(), Violation> {
         (0..ticks).try_for_each(|_| self.tick_with(|_, _| Ok(())))
     }
 
-    /// One tick, in which something may happen to each replica after it has written and before its disk answers.
+    /// Runs one tick, calling `happens` for each replica between its write and its sync.
     pub fn tick_with(
         &mut self,
         mut happens: impl FnMut(&mut Self, u64) -> Result<(), Violation>,
@@ -58,7 +56,7 @@ impl Cluster {
             happens(self, id.0)?;
             self.sync(id.0)?;
             self.answer(id.0)?;
-            // As on a server: there is no checkpoint without something new.
+            // As on a server, a checkpoint requires new entries.
             if id.is_witness() && self.replicas.get(&id.0).is_some_and(|it| it.checkpoint != it.emitted) {
                 self.checkpoint(id.0)?;
             }
@@ -71,7 +69,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// From now on a state takes so many ticks on its way, and no other leaves meanwhile.
+    /// Makes each snapshot transfer take this many ticks, during which no other starts.
     pub fn carry_slowly(&mut self, ticks: usize) {
         self.carrying_ticks.0 = ticks;
     }

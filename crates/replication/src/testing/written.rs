@@ -1,6 +1,4 @@
-//! What the bytes of a replica's log say, for those who check it from outside.
-//!
-//! Not here: what must hold of it (`checks`, and crate `sim`).
+//! Decodes a replica's stored log for the checkers in `checks` and the `sim` crate.
 
 use prost::Message as _;
 use raft::eraftpb::Entry;
@@ -10,19 +8,19 @@ use crate::format::{EntryBytes, StateBytes, kind_of};
 use crate::log_store::size;
 use crate::types::EntryKind;
 
-/// Up to where a restart knows that entries are committed.
+/// The commit index that a restart would find.
 pub(super) fn commit(log: &GroupLog) -> u64 {
     let state = log.state.as_ref().and_then(|state| StateBytes::decoded(state).ok());
     state.map_or(0, |state| state.commit).max(log.compacted)
 }
 
-/// Where a log changes members beyond what its state calls committed.
+/// Indexes of the membership changes beyond the stored commit index.
 pub fn changes_ahead(log: &GroupLog) -> Vec<u64> {
     let changes = entries_after(log, commit(log)).filter(|entry| kind_of(entry) == EntryKind::Configuration);
     changes.map(|entry| entry.index).collect()
 }
 
-/// How many bytes were proposed for each command that a log holds.
+/// The size in bytes of each command in the log.
 pub fn commands(log: &GroupLog) -> Vec<u64> {
     let commands = entries_after(log, log.compacted).filter(|entry| kind_of(entry) == EntryKind::Command);
     commands.map(|entry| entry.data.len() as u64).collect()

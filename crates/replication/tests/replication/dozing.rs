@@ -1,18 +1,18 @@
-//! Groups that nobody uses: they cost little, and are as safe and nearly as quick as others.
+//! Idle groups are cheap, as safe as active ones and nearly as fast.
 //!
-//! Not here: random runs, in which groups doze among all the faults (`three_voters`, `members`, `witness`).
+//! The random runs in `three_voters`, `members` and `witness` combine idle mode with faults.
 
 use replication::testing::{Cluster, Faults, SLOWLY};
 use replication::{Input, Role};
 
-/// More than the time in which a lost leader is replaced, in ticks.
+/// More ticks than it takes to replace a failed leader.
 const ELECTION: usize = 45;
 
 fn doze(cluster: &mut Cluster) -> usize {
     (1..=3).filter(|id| cluster.group(*id).is_some_and(|group| group.dozes())).count()
 }
 
-/// A cluster that nobody has used for a while, who leads it and in which term.
+/// An idle cluster, with its leader and term.
 fn unused(seed: u64) -> (Cluster, u64, u64) {
     let mut cluster = Cluster::new(seed, 3, Faults::NONE).expect("a new cluster starts");
     cluster.converge().expect("nothing is in the way");
@@ -24,7 +24,7 @@ fn unused(seed: u64) -> (Cluster, u64, u64) {
 }
 
 #[test]
-fn unused_group_keeps_its_leader() {
+fn idle_group_keeps_its_leader() {
     for seed in 0..20 {
         let (mut cluster, leader, term) = unused(seed);
         cluster.rest(ELECTION * SLOWLY).unwrap();
@@ -34,7 +34,7 @@ fn unused_group_keeps_its_leader() {
 }
 
 #[test]
-fn what_is_proposed_is_committed_at_once_and_wakes_all() {
+fn proposal_commits_at_once_and_wakes_all_replicas() {
     let (mut cluster, leader, _) = unused(1);
     assert!(cluster.propose_at(leader, "good morning").unwrap());
     cluster.rest(3).unwrap();
@@ -46,7 +46,7 @@ fn what_is_proposed_is_committed_at_once_and_wakes_all() {
 }
 
 #[test]
-fn lost_leader_is_replaced_as_soon_as_ever_where_its_node_is_missed() {
+fn failed_leader_is_replaced_at_normal_speed_after_a_disconnect() {
     for seed in 0..20 {
         let (mut cluster, leader, _) = unused(seed);
         cluster.crash(leader).unwrap();
@@ -59,7 +59,7 @@ fn lost_leader_is_replaced_as_soon_as_ever_where_its_node_is_missed() {
 }
 
 #[test]
-fn lost_leader_is_replaced_though_nobody_was_told() {
+fn failed_leader_is_replaced_without_a_disconnect_notification() {
     for seed in 0..20 {
         let (mut cluster, leader, _) = unused(seed);
         cluster.crash(leader).unwrap();
@@ -71,7 +71,7 @@ fn lost_leader_is_replaced_though_nobody_was_told() {
 }
 
 #[test]
-fn one_that_wakes_alone_changes_nothing() {
+fn replica_that_wakes_alone_does_not_disrupt_the_group() {
     for seed in 0..20 {
         let (mut cluster, leader, term) = unused(seed);
         cluster.input(leader % 3 + 1, Input::Stir).unwrap();
@@ -85,11 +85,11 @@ fn one_that_wakes_alone_changes_nothing() {
 }
 
 #[test]
-fn leader_stays_awake_while_one_of_the_others_does() {
+fn leader_stays_awake_while_a_follower_is_awake() {
     let (mut cluster, leader, _) = unused(1);
     assert!(cluster.propose_at(leader, "good morning").unwrap());
     cluster.rest(3).unwrap();
-    // It has everything, and as one of an earlier version would, it never says that it dozes.
+    // The follower is caught up but, like an older version, never reports being idle.
     cluster.isolate(leader % 3 + 1);
     cluster.rest(30).unwrap();
     assert!(!cluster.group(leader).is_some_and(|group| group.dozes()));

@@ -1,7 +1,6 @@
-//! A replica survives whatever bytes a peer sends it, and what it has given out stays as it is.
+//! A replica survives arbitrary bytes from a peer, and its emitted entries never change.
 //!
-//! Not here: lies that look true, such as an acknowledgement of what was never stored. Peers are
-//! authenticated; these tests are about a replica that must not be stopped by a message.
+//! Peers are authenticated, so plausible but false messages, such as a forged acknowledgement, are out of scope.
 
 use bytes::Bytes;
 use replication::testing::{MemoryLog, Random, hostile};
@@ -12,7 +11,7 @@ struct Node {
     group: Group,
     log: MemoryLog,
     given_out: Vec<CommittedEntry>,
-    /// An entry that it took and that nobody else has. While it has that, a leader who counts on another stops it.
+    /// A forged entry that only this replica has. While it does, a leader that commits another entry there stops it.
     forged: Option<LogId>,
 }
 
@@ -25,7 +24,7 @@ impl Node {
         Self { group, log: MemoryLog::default(), given_out: Vec::new(), forged: None }
     }
 
-    /// Lets something happen; a refusal is fine, a stop is not.
+    /// Applies an input. The replica may reject it but must not stop.
     fn step(&mut self, input: &Input) -> Vec<Outgoing> {
         let outcome = self.group.step(input.clone());
         if self.group.stopped().is_some() && self.forged.is_some_and(|id| self.log.holds_id(id)) {
@@ -54,8 +53,8 @@ impl Node {
     }
 }
 
-/// Three replicas talk; now and then the first hears something twisted instead, or as well.
-/// Returns how much was committed all the same.
+/// Runs three replicas; the first sometimes receives a mutated message instead of or besides the real one. Returns the
+/// number of entries committed.
 fn check(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let mut nodes: Vec<_> = (1..=3).map(|id| Node::open(id, seed)).collect();
@@ -93,13 +92,13 @@ fn check(seed: u64) -> usize {
 }
 
 #[test]
-fn twisted_messages_stop_no_replica() {
+fn mutated_messages_stop_no_replica() {
     let committed: usize = (0..60).map(check).sum();
     assert!(committed > 0);
 }
 
 #[test]
-fn noise_is_refused() {
+fn random_bytes_are_rejected() {
     let mut random = Random::new(1);
     let mut node = Node::open(1, 1);
     for _ in 0..20_000 {

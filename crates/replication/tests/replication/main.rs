@@ -1,6 +1,4 @@
-//! Groups of replicas on toy disks and a toy network, as their callers see them.
-//!
-//! Not here: the real log and partitions (`sim`).
+//! Tests of the public API over in-memory disks and network. The `sim` crate covers the real WAL and partitions.
 
 mod dozing;
 mod hostile_messages;

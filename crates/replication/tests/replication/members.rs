@@ -1,13 +1,11 @@
-//! Members that come and go in peace: how a group grows, replaces a voter, and what it refuses.
-//!
-//! Not here: the same under faults (`three_voters`).
+//! Membership changes without faults: growth, voter replacement and rejections. `three_voters` adds faults.
 
 use std::collections::BTreeSet;
 
 use replication::testing::{Cluster, Faults};
 use replication::{Error, Input, MemberChange, Membership, Refusal, ReplicaId};
 
-/// No faults, but spare replicas, and few entries held for members that are behind.
+/// No faults, but spare replicas and low log retention for lagging members.
 const PEACE: Faults = Faults { members: 1, ..Faults::NONE };
 
 fn settled(voters: u64) -> (Cluster, u64) {
@@ -21,7 +19,7 @@ fn change(cluster: &mut Cluster, leader: u64, changes: Vec<MemberChange>) -> Res
     cluster.group(leader).expect("it is up").step(Input::ChangeMembers(changes))
 }
 
-/// Makes these changes, one after the other, each done before the next.
+/// Applies the changes in order, waiting for each to complete.
 fn changed(cluster: &mut Cluster, leader: u64, changes: &[MemberChange]) {
     for wish in changes {
         change(cluster, leader, vec![*wish]).expect("it may be");
@@ -47,7 +45,7 @@ fn a_lone_voter_grows_to_three_that_survive_its_loss() {
     let (two, three) = (ReplicaId(2), ReplicaId(3));
     let steps = [MemberChange::Learner(two), MemberChange::Learner(three)];
     changed(&mut cluster, leader, &steps);
-    // A lone voter keeps nothing for others, so they came by its state.
+    // A sole voter retains no entries for peers, so both needed a snapshot.
     assert_eq!(cluster.installed(), 2);
     changed(&mut cluster, leader, &[MemberChange::Voter(two), MemberChange::Voter(three)]);
     assert_eq!(members(&mut cluster, leader), Membership::of_voters([1, 2, 3].map(ReplicaId)));
@@ -60,7 +58,7 @@ fn a_lone_voter_grows_to_three_that_survive_its_loss() {
 }
 
 #[test]
-fn a_voter_that_was_alone_until_lately_knows_that_others_count_on_it() {
+fn former_sole_voter_restarts_as_recovering_after_losing_its_tail() {
     let (mut cluster, leader) = settled(1);
     let others = [2, 3].map(ReplicaId);
     changed(&mut cluster, leader, &others.map(MemberChange::Learner));
@@ -70,7 +68,7 @@ fn a_voter_that_was_alone_until_lately_knows_that_others_count_on_it() {
     while cluster.checks().committed().last().is_none_or(|entry| entry.data != "acknowledged") {
         cluster.rest(1).expect("no violation");
     }
-    // It has written no state since it was alone, and now loses what it acknowledged last.
+    // Its last state record lists only itself, and it now loses its last acknowledged write.
     cluster.rot(leader).expect("no violation");
     cluster.power_cut().expect("no violation");
     cluster.mend();
@@ -97,12 +95,12 @@ fn a_voter_is_replaced_in_one_joint_step() {
 }
 
 #[test]
-fn a_voter_stays_while_most_of_the_others_are_not_heard() {
+fn voter_is_not_removed_without_a_reachable_quorum_of_the_rest() {
     let (mut cluster, leader) = settled(3);
     let (lost, other) = (leader % 3 + 1, ReplicaId((leader + 1) % 3 + 1));
     cluster.isolate(lost);
     cluster.rest(100).expect("no violation");
-    // Two would be left, one of them lost: not even the end of the change could be agreed on.
+    // One of the two remaining voters is down, so the group could not even leave the joint configuration.
     let refused = change(&mut cluster, leader, vec![MemberChange::Remove(other)]);
     assert!(matches!(refused, Err(Error::Refused(Refusal::Members(_)))), "{refused:?}");
     cluster.mend();
@@ -112,7 +110,7 @@ fn a_voter_stays_while_most_of_the_others_are_not_heard() {
 }
 
 #[test]
-fn a_member_that_is_too_far_behind_gets_the_state_instead_of_entries() {
+fn member_too_far_behind_receives_a_snapshot() {
     let (mut cluster, leader) = settled(3);
     let slow = leader % 3 + 1;
     let others: Vec<u64> = (1..=3).filter(|id| *id != slow).collect();
@@ -130,7 +128,7 @@ fn a_member_that_is_too_far_behind_gets_the_state_instead_of_entries() {
 }
 
 #[test]
-fn what_must_not_be_is_refused_and_changes_nothing() {
+fn invalid_membership_changes_are_rejected_without_effect() {
     let (mut cluster, leader) = settled(3);
     let follower = leader % 3 + 1;
     let before = members(&mut cluster, leader);
@@ -155,7 +153,7 @@ fn what_must_not_be_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_state_that_says_nothing_new_or_names_others_is_refused() {
+fn snapshot_that_is_stale_or_for_other_members_is_rejected() {
     let (mut cluster, leader) = settled(3);
     let follower = leader % 3 + 1;
     propose(&mut cluster, leader, 3);
@@ -179,7 +177,7 @@ fn a_state_that_says_nothing_new_or_names_others_is_refused() {
 }
 
 #[test]
-fn a_learner_may_lack_much_that_is_new_and_not_much_that_is_old() {
+fn learner_may_lack_many_recent_entries_but_few_old_ones() {
     let (many, large) = ((2_000, "on its way"), (4, &*"x".repeat(512 << 10).leak()));
     for ((count, data), ticks, may_vote) in
         [(many, 2, true), (many, 23, false), (large, 2, true), (large, 23, false)]

@@ -1,30 +1,30 @@
-//! Two voters are replaced, one after the other, by replicas that get the state since the log is compacted; meanwhile
-//! any two accidents happen soon after one another, at every tick and to every replica.
+//! Replaces two voters in turn with replicas that need a snapshot, while injecting every pair of closely spaced faults,
+//! at every tick and replica.
 //!
-//! Whoever leads is asked for what is missing, as a cluster's catalog does. Not here: more accidents in a row, in
-//! random runs (`three_voters`).
+//! Like the catalog, the test asks the current leader for the remaining changes. `three_voters` covers longer fault
+//! sequences in random runs.
 
 use replication::testing::{Cluster, Faults, Violation};
 use replication::{Input, MemberChange, Membership, ReplicaId};
 
-/// Both replicas have taken their places within these, where nothing is in the way.
+/// Enough ticks for both replacements without faults.
 const TICKS: usize = 12;
-/// What happens later finds what a single accident would.
+/// Faults further apart behave like single faults.
 const TICKS_BETWEEN: usize = 1;
 const NEW: [ReplicaId; 2] = [ReplicaId(4), ReplicaId(5)];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Accident {
-    /// It loses power, with some of what it has written and not made durable.
+    /// The replica loses power and some of its unsynced writes.
     Crash,
-    /// Nobody hears it, nor it anybody, in this tick.
+    /// The replica is isolated for this tick.
     Alone,
 }
 
-/// When, to whom, and what.
+/// Tick, replica and fault.
 type At = (usize, u64, Accident);
 
-/// What a leader is asked for next; `None`: all is as it should be.
+/// The next change to request; `None` when both replacements are done.
 fn wish(leader: u64, members: &Membership) -> Option<Vec<MemberChange>> {
     let new = NEW.into_iter().find(|new| !members.voters.contains(new))?;
     if !members.learners.contains(&new) {
@@ -38,7 +38,7 @@ fn ask(cluster: &mut Cluster) -> Result<bool, Violation> {
     let Some(leader) = cluster.leader() else { return Ok(false) };
     let members = cluster.group(leader).map(|group| group.members().clone()).unwrap_or_default();
     let Some(changes) = wish(leader, &members) else { return Ok(!members.is_joint()) };
-    // It refuses while it changes already.
+    // The leader rejects this while another change is in progress.
     cluster.input(leader, Input::ChangeMembers(changes))?;
     Ok(false)
 }
@@ -77,7 +77,7 @@ fn run(accidents: &[At]) -> Result<(), Violation> {
 }
 
 #[test]
-fn two_accidents_while_members_get_the_state_and_others_go_do_no_harm() {
+fn voter_replacement_by_snapshot_survives_any_two_faults() {
     assert_eq!(run(&[]), Ok(()));
     let kinds = [Accident::Crash, Accident::Alone];
     let all: Vec<At> =

@@ -1,14 +1,13 @@
-//! A voter is replaced by a replica that gets the state, since the log is compacted: every order of elections, entries
-//! sent, states on their way and changes of members, with three voters and the one that comes.
+//! Model-checks replacing one of three voters with a replica that needs a snapshot, over every order of elections,
+//! appends, snapshot transfers and membership changes.
 //!
-//! This is a model, of what raft-rs and this crate do about members: a change counts once it is
-//! committed, it is joint, there is one at a time, and a state brings the members of its place. It shows that these
-//! rules are enough, and that none of those that can be switched off may go. Not here: the code
-//! (`members_accidents`, and the simulation).
+//! The model has the rules of raft-rs and this crate: changes take effect on commit, are joint and run one at a time,
+//! and a snapshot carries the membership at its position. It shows that these rules suffice, and that each one that can
+//! be disabled is necessary. `members_accidents` and the simulator test the real code.
 
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
-/// Replicas 0, 1 and 2 vote at first; 3 learns, and is to take the place of 2.
+/// Replicas 0, 1 and 2 are the initial voters; learner 3 replaces 2.
 const NODES: usize = 4;
 const GOES: u8 = 1 << 2;
 const COMES: u8 = 1 << 3;
@@ -30,13 +29,13 @@ impl Members {
         self.voters | self.outgoing | self.learners
     }
 
-    /// Whether these are enough to decide something.
+    /// Whether `those` form a quorum.
     fn decide(self, those: u8) -> bool {
         let most = |of: u8| of == 0 || (of & those).count_ones() * 2 > of.count_ones();
         most(self.voters) && most(self.outgoing)
     }
 
-    /// What a leader asks for next.
+    /// The next membership that a leader proposes.
     fn next(self, rules: Rules) -> Option<Self> {
         let wanted = Self { voters: FIRST.voters & !GOES | COMES, outgoing: 0, learners: 0 };
         match self {
@@ -49,11 +48,11 @@ impl Members {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Entry {
     term: u8,
-    /// Who takes part once it is committed, if it says so.
+    /// For a membership change, the membership once it commits.
     members: Option<Members>,
 }
 
-/// What a replica is given in place of a log up to some entry.
+/// A snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct State {
     index: usize,
@@ -64,9 +63,9 @@ struct State {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Replica {
     term: u8,
-    /// It was elected in its term, and has not heard of a later one.
+    /// It was elected in its term and has seen no later one.
     leads: bool,
-    /// What it has of the log is after this.
+    /// The snapshot that `log` follows.
     state: State,
     log: Vec<Entry>,
     committed: usize,
@@ -82,14 +81,14 @@ impl Replica {
         if at == 0 { Some(self.state.term) } else { self.log.get(at - 1).map(|entry| entry.term) }
     }
 
-    /// Its members, and its state if it kept no more: as of what is committed.
+    /// Its snapshot and membership at the commit index.
     fn known(&self) -> State {
         let committed = &self.log[..self.committed - self.state.index];
         let members = committed.iter().rev().find_map(|entry| entry.members).unwrap_or(self.state.members);
         State { index: self.committed, term: self.term_at(self.committed).unwrap_or(0), members }
     }
 
-    /// Whether it has something from before its term, or a change, that is not committed.
+    /// Whether it has an uncommitted membership change or entry of an earlier term.
     fn is_busy(&self) -> bool {
         let open = &self.log[self.committed - self.state.index..];
         open.iter().any(|entry| entry.term < self.term || entry.members.is_some())
@@ -99,7 +98,7 @@ impl Replica {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct World {
     replicas: [Replica; NODES],
-    /// The state that was sent last: it may arrive late, and again.
+    /// The last snapshot sent. It may arrive late or repeatedly.
     sent: Option<State>,
     /// A leader's log contradicts what a replica knows to be committed.
     is_lost: bool,
@@ -107,24 +106,24 @@ struct World {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
-    /// One is elected by itself and these others.
+    /// `who` is elected by itself and `by`.
     Elect { who: usize, by: u8 },
-    /// A leader's log reaches a replica, and the answer the leader, who counts it.
+    /// A leader replicates its log to a replica and processes the response.
     Send { from: usize, to: usize },
-    /// It is asked for the next members.
+    /// A leader proposes the next membership.
     Change { leader: usize },
-    /// Its state leaves for the one that comes.
+    /// A leader sends its snapshot to the joining replica.
     Offer { leader: usize },
-    /// One that was offered arrives.
+    /// A snapshot arrives.
     Install(State),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rules {
     All,
-    /// But not that a majority of the old and one of the new decide while voters change.
+    /// Voters change without joint consensus.
     WithoutJoint,
-    /// But not that who takes a state follows a leader, and has heard of the state's term.
+    /// A replica may install a snapshot without following a leader or having seen the snapshot's term.
     WithoutLeader,
 }
 
@@ -133,7 +132,7 @@ impl Model for Rules {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        // The voters have no more of their log than is after its first entry.
+        // The voters have compacted their first entry.
         let begun = |number: u8| Replica {
             term: number,
             leads: false,
@@ -152,7 +151,7 @@ impl Model for Rules {
         }
         for (who, replica) in world.replicas.iter().enumerate() {
             let others = (0..1 << NODES).filter(|by: &u8| by & (1 << who) == 0);
-            // Who could do without one of them needs no more.
+            // Only minimal quorums need exploring.
             let members = replica.known().members;
             let is_least = |by: &u8| {
                 let least = |one: u8| by & one == 0 || !members.decide(by & !one | 1 << who);
@@ -275,7 +274,7 @@ impl World {
             those.fold(0_u8, |those, (other, _)| those | 1 << other)
         };
         let open = replica.committed + 1..=replica.last().1;
-        // By the members of before, also where an entry on the way says others.
+        // Uses the old membership, even if an uncommitted entry changes it.
         let mut open = open.rev().filter(|index| replica.term_at(*index) == Some(term));
         if let Some(committed) = open.find(|index| members.decide(has(*index))) {
             self.replicas[leader].committed = committed;
@@ -284,25 +283,25 @@ impl World {
 }
 
 #[test]
-fn a_voter_is_replaced_and_nothing_committed_is_lost_in_whatever_order_things_happen() {
+fn voter_replacement_loses_no_committed_entry_in_any_order() {
     let checked = Rules::All.checker().spawn_bfs().join();
     checked.assert_properties();
     let worlds = checked.unique_state_count();
     assert!(worlds > 100_000, "only {worlds} worlds");
 }
 
-/// Whether something comes to be false under these rules.
+/// Whether the property is violated under these rules.
 fn is_found(rules: Rules, what: &'static str) -> bool {
     let checker = rules.checker().finish_when(HasDiscoveries::AnyOf([what].into()));
     checker.spawn_bfs().join().discovery(what).is_some()
 }
 
 #[test]
-fn voters_that_change_at_once_would_lose_what_is_committed() {
+fn changing_voters_without_joint_consensus_loses_committed_entries() {
     assert!(is_found(Rules::WithoutJoint, "what is committed is the same everywhere"));
 }
 
 #[test]
-fn a_state_from_a_leader_that_nobody_follows_yet_would_give_a_term_two_of_them() {
+fn installing_a_snapshot_without_a_known_leader_allows_two_leaders_in_a_term() {
     assert!(is_found(Rules::WithoutLeader, "a term has one leader"));
 }

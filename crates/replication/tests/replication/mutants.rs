@@ -1,15 +1,12 @@
-//! Every seeded bug of this crate is found by the toy cluster.
-//!
-//! Not here: bugs of other crates; `sim` finds those. The switch is one for each
-//! thread, so other tests do not notice.
+//! The in-memory cluster detects this crate's seeded bugs. Bugs are enabled per thread, so other tests are unaffected.
 
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
 use replication::{Input, MemberChange, ReplicaId, Role, mutants};
 
 use crate::suspects;
 
-/// `sim` finds these: they take a second witness, a leader that lets entries wait for company, or a disk that lies
-/// or is put back.
+/// `sim` detects these. They need a second witness, a leader that delays entries for batching, or a disk that loses
+/// synced writes or is restored from an older copy.
 const FOUND_ELSEWHERE: [&str; 4] = [
     "full-witness-becomes-a-voter",
     "entries-joined-elsewhere",
@@ -17,7 +14,7 @@ const FOUND_ELSEWHERE: [&str; 4] = [
     "alone-by-its-tables-only",
 ];
 
-/// Seeds that find what is too rare for the first few hundred.
+/// Seeds for bugs that the first few hundred seeds miss.
 const RARE: [u64; 1] = [1638];
 
 fn run(seed: u64) -> Result<(), Violation> {
@@ -31,14 +28,14 @@ fn run(seed: u64) -> Result<(), Violation> {
     cluster.converge()
 }
 
-/// Two voters and a witness, whose members come and go.
+/// Two voters and a witness, with membership changes.
 fn run_with_witness(seed: u64) -> Result<(), Violation> {
     let mut cluster = Cluster::with_witness(seed, Faults::CHURN)?;
     cluster.run(3000)?;
     cluster.converge()
 }
 
-/// A witness that holds as much as it may for a voter that is away.
+/// A witness fills up with entries for an unreachable voter.
 fn full_witness() -> Result<(), Violation> {
     let mut cluster = Cluster::with_witness(1, Faults { members: 1, ..Faults::NONE })?;
     cluster.converge()?;
@@ -53,7 +50,7 @@ fn full_witness() -> Result<(), Violation> {
     if held < 50 { Ok(()) } else { Err(Violation { invariant: "WitnessKeepsItsLimit", detail }) }
 }
 
-/// A voter is lost, its witness gets full, and another takes its place while there is ever more to propose.
+/// A voter fails, the witness fills up, and the voter is replaced under continuous load.
 fn replaced_beside_a_full_witness() -> Result<(), Violation> {
     use MemberChange::{Learner, Remove, Voter};
     let mut cluster = Cluster::with_witness(1, Faults { members: 1, ..Faults::NONE })?;
@@ -69,7 +66,7 @@ fn replaced_beside_a_full_witness() -> Result<(), Violation> {
             }
             cluster.rest(3)?;
         }
-        // A leader forgets now and then whom it has heard, and refuses changes until it hears them again.
+        // A leader periodically resets member activity, and rejects changes until members respond again.
         for _ in 0..4 {
             cluster.input(leader, Input::ChangeMembers(vec![change]))?;
             cluster.rest(1)?;
@@ -81,8 +78,8 @@ fn replaced_beside_a_full_witness() -> Result<(), Violation> {
     goes_on.then_some(()).ok_or(Violation { invariant: "Converges", detail: format!("{members:?}") })
 }
 
-/// A replica votes, what it wrote last rots, and it is asked for its vote by another: too rare for
-/// random runs, where doubtful votes hardly ever elect anybody.
+/// A replica votes, its last write is corrupted, and another candidate requests its vote. Random runs miss this,
+/// because recovering replicas rarely decide an election.
 fn asked_twice() -> Result<(), Violation> {
     let mut cluster = Cluster::new(1, 3, Faults::NONE)?;
     cluster.part(1, 2);
@@ -103,7 +100,7 @@ fn asked_twice() -> Result<(), Violation> {
     cluster.converge()
 }
 
-/// Nobody uses a group: it keeps its leader, and gets another soon when that one's node is gone.
+/// An idle group keeps its leader, and elects another promptly when the leader's node fails.
 fn unused(seed: u64) -> Result<(), Violation> {
     let mut cluster = Cluster::new(seed, 3, Faults::NONE)?;
     cluster.converge()?;
@@ -123,7 +120,7 @@ fn unused(seed: u64) -> Result<(), Violation> {
     cluster.leader().map(|_| ()).ok_or(Violation { invariant: "LostLeaderIsMissed", detail })
 }
 
-/// A member has everything and never says that it dozes, as one of an earlier version would.
+/// A member is caught up but, like an older version, never reports being idle.
 fn awake_alone() -> Result<(), Violation> {
     let mut cluster = Cluster::new(1, 3, Faults::NONE)?;
     cluster.converge()?;
@@ -137,8 +134,8 @@ fn awake_alone() -> Result<(), Violation> {
     if dozes { Err(Violation { invariant: "LeaderDozesLast", detail }) } else { Ok(()) }
 }
 
-/// A member needs the state of a group that never rests, and that takes so many ticks: longer than from one
-/// checkpoint to the next. How many entries the leader has held at most.
+/// A member of a busy group needs a snapshot whose transfer takes `ticks`, longer than the checkpoint interval. Returns
+/// the peak number of entries that the leader retained.
 fn slow_state(ticks: usize) -> Result<(usize, Result<(), Violation>), Violation> {
     let mut cluster = Cluster::new(1, 3, Faults { members: 1, ..Faults::NONE })?;
     cluster.converge()?;
@@ -162,14 +159,14 @@ fn slow_state(ticks: usize) -> Result<(usize, Result<(), Violation>), Violation>
 }
 
 #[test]
-fn a_leader_keeps_the_log_for_a_state_on_its_way_and_no_more_than_it_may() {
+fn leader_retains_the_log_for_a_snapshot_in_flight_up_to_the_limit() {
     assert_eq!(slow_state(50).expect("no violation").1, Ok(()));
     let (held, _) = slow_state(usize::MAX).expect("no violation");
     assert!((100..150).contains(&held), "{held} entries of 46 bytes, where 6,000 bytes may be held");
 }
 
-/// A member misses a burst of so many entries, and the leader's checkpoint comes so many ticks later. How many states
-/// that has taken, and how many entries the leader holds in the end.
+/// A member misses a burst of `entries`, and the leader checkpoints `ticks` later. Returns the number of snapshots
+/// needed and of entries that the leader finally retains.
 fn burst(entries: usize, ticks: usize) -> Result<(usize, usize), Violation> {
     let mut cluster = Cluster::new(1, 3, Faults { members: 1, ..Faults::NONE })?;
     cluster.converge()?;
@@ -188,7 +185,7 @@ fn burst(entries: usize, ticks: usize) -> Result<(usize, usize), Violation> {
 }
 
 #[test]
-fn a_member_that_is_a_little_behind_in_a_burst_needs_no_state() {
+fn member_slightly_behind_in_a_burst_needs_no_snapshot() {
     assert_eq!(burst(4, 7), Ok((0, 0)));
     assert_eq!(burst(8, 7), Ok((1, 0)), "it is far behind");
     assert_eq!(burst(4, 60), Ok((1, 0)), "it does not answer");

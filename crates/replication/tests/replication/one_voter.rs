@@ -1,7 +1,4 @@
-//! A group of one voter: what is acknowledged when, and what a restart finds.
-//!
-//! Not here: anything that needs another replica (`three_voters`). The caller's part, a log that
-//! answers when asked, is played by `Node`.
+//! Commit and restart behaviour of a single-voter group. `Node` acts as the caller, with a log that syncs on demand.
 
 use bytes::Bytes;
 use replication::testing::MemoryLog;
@@ -17,7 +14,7 @@ fn config() -> Config {
 struct Node {
     group: Group,
     log: MemoryLog,
-    /// Commands given out, in order.
+    /// Emitted commands, in order.
     committed: Vec<Bytes>,
     established: usize,
 }
@@ -30,7 +27,7 @@ impl Node {
         Self { group, log, committed: Vec::new(), established: 0 }
     }
 
-    /// Takes everything out without answering for the disk; returns the newest number.
+    /// Takes and returns all outputs without reporting them durable.
     fn write(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
         while let Some(output) = self.group.take_output() {
@@ -108,7 +105,7 @@ fn proposal_is_committed_when_it_is_durable_and_not_before() {
 }
 
 #[test]
-fn one_late_answer_of_the_disk_covers_all_outputs_before() {
+fn late_persisted_input_covers_all_earlier_outputs() {
     let mut node = settled();
     let mut numbers = Vec::new();
     for data in ["a", "b", "c"] {
@@ -128,14 +125,14 @@ fn one_late_answer_of_the_disk_covers_all_outputs_before() {
 }
 
 #[test]
-fn answer_for_an_output_never_given_out_is_refused() {
+fn persisted_input_for_an_unknown_output_is_rejected() {
     let mut node = settled();
     let refused = node.group.step(Input::Persisted { number: 1000 });
     assert_eq!(refused, Err(Error::Refused(Refusal::UnknownOutput(1000))));
 }
 
 #[test]
-fn restart_gives_out_what_was_committed_and_then_establishes() {
+fn restart_emits_committed_entries_before_establishing_leadership() {
     let mut node = settled();
     node.propose("a");
     node.settle();
@@ -152,7 +149,7 @@ fn restart_gives_out_what_was_committed_and_then_establishes() {
 }
 
 #[test]
-fn restart_begins_after_what_was_applied() {
+fn restart_resumes_after_the_applied_index() {
     let mut node = settled();
     node.propose("a");
     node.propose("b");
@@ -206,7 +203,7 @@ fn replica_whose_log_lost_acknowledged_entries_does_not_open() {
 }
 
 #[test]
-fn what_is_given_out_takes_no_memory_and_is_there_again_after_a_restart() {
+fn emitted_entries_leave_memory_and_are_recovered_on_restart() {
     let mut node = settled();
     for _ in 0..3 {
         node.propose("a");
@@ -247,7 +244,7 @@ fn compacted_entries_are_gone_after_a_restart_too() {
 }
 
 #[test]
-fn compaction_does_not_pass_what_was_given_out() {
+fn compaction_does_not_pass_the_last_emitted_entry() {
     let mut node = settled();
     node.propose("a");
     node.write();
@@ -292,7 +289,7 @@ fn proposals_beyond_the_uncommitted_limit_wait() {
 }
 
 #[test]
-fn configuration_that_makes_no_sense_is_refused() {
+fn invalid_configuration_is_rejected() {
     let bad = |voters: Vec<ReplicaId>| {
         let config = Config::new(GroupKey { partition: 1, lineage: 1, replica: 1 }, voters);
         matches!(Group::open(config, None, LogId::default()), Err(Error::Config { .. }))
@@ -303,7 +300,7 @@ fn configuration_that_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn one_that_may_have_company_listens_before_it_elects_itself() {
+fn sole_voter_that_may_have_peers_waits_before_electing_itself() {
     let mut node = Node::open(MemoryLog::default(), 0);
     let config = Config { may_have_company: true, ..config() };
     node.group = Group::open(config, None, LogId::default()).expect("it opens");

@@ -1,11 +1,11 @@
-//! So many logs are damaged that the rest is no majority: the group goes on where that provably loses nothing.
+//! When too few logs are intact to form a quorum, the group recovers if that provably loses nothing.
 //!
-//! Not here: one damaged replica, which the others replace (`server`).
+//! The `server` crate tests the replacement of a single corrupt replica.
 
 use replication::testing::{Cluster, Faults, Violation, WITNESS};
 use replication::{Input, MemberChange, ReplicaId};
 
-/// Ticks in which several elections would be over.
+/// Enough ticks for several elections.
 const LONG: usize = 200;
 
 /// Commits an entry while `away` are down.
@@ -22,7 +22,7 @@ fn acknowledge(cluster: &mut Cluster, away: &[u64]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// All stop; these find their logs damaged, and the others start again.
+/// Stops all replicas, corrupts the logs of `damaged` and restarts the others.
 fn damage(cluster: &mut Cluster, damaged: &[u64]) -> Result<(), Violation> {
     cluster.power_cut()?;
     for id in damaged {
@@ -37,7 +37,7 @@ fn nobody_leads(cluster: &mut Cluster) -> Result<(), Violation> {
     cluster.leader().map(leads).map_or(Ok(()), Err)
 }
 
-/// The first two are damaged and begin blank for the third, which is lost before it has filled them: nobody leads.
+/// Corrupt replicas 1 and 2 wipe themselves for candidate 3, which fails before resyncing them. No leader is elected.
 fn lose_the_one_that_covers(cluster: &mut Cluster) -> Result<(), Violation> {
     damage(cluster, &[1, 2])?;
     cluster.input(3, Input::Campaign)?;
@@ -47,7 +47,7 @@ fn lose_the_one_that_covers(cluster: &mut Cluster) -> Result<(), Violation> {
     nobody_leads(cluster)
 }
 
-/// Two of five begin blank, and then the only one is lost that has what they had: the other four are enough votes.
+/// Two of five replicas are wiped, then the only one with their entries fails. The other four could form a quorum.
 pub(crate) fn covered_by_one_that_is_lost() -> Result<(), Violation> {
     let mut cluster = Cluster::new(1, 5, Faults::NONE)?;
     acknowledge(&mut cluster, &[4, 5])?;
@@ -55,7 +55,7 @@ pub(crate) fn covered_by_one_that_is_lost() -> Result<(), Violation> {
     cluster.converge()
 }
 
-/// The replica that a group began with begins blank, so it believes that it is alone.
+/// The founding replica is wiped, so its membership lists only itself.
 pub(crate) fn first_of_a_group_that_has_grown() -> Result<(), Violation> {
     let mut cluster = Cluster::new(1, 1, Faults { members: 1, ..Faults::NONE })?;
     cluster.converge()?;
@@ -72,7 +72,7 @@ pub(crate) fn first_of_a_group_that_has_grown() -> Result<(), Violation> {
 }
 
 #[test]
-fn two_damaged_replicas_of_three_get_everything_from_the_third() {
+fn two_corrupt_replicas_resync_from_the_third() {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).unwrap();
     acknowledge(&mut cluster, &[]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
@@ -84,7 +84,7 @@ fn two_damaged_replicas_of_three_get_everything_from_the_third() {
 }
 
 #[test]
-fn nothing_is_given_up_for_a_replica_that_lacks_some_of_it() {
+fn corrupt_replica_is_not_wiped_for_a_candidate_that_lacks_entries() {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).unwrap();
     acknowledge(&mut cluster, &[3]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
@@ -93,7 +93,7 @@ fn nothing_is_given_up_for_a_replica_that_lacks_some_of_it() {
 }
 
 #[test]
-fn nothing_is_given_up_for_a_witness() {
+fn corrupt_replica_is_not_wiped_for_a_witness() {
     let mut cluster = Cluster::with_witness(1, Faults::NONE).unwrap();
     acknowledge(&mut cluster, &[]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
@@ -102,16 +102,16 @@ fn nothing_is_given_up_for_a_witness() {
 }
 
 #[test]
-fn a_blank_replica_elects_nobody_who_lacks_what_it_had() {
+fn wiped_replica_elects_no_candidate_below_its_floor() {
     covered_by_one_that_is_lost().unwrap();
 }
 
 #[test]
-fn a_blank_replica_does_not_take_itself_for_the_whole_group() {
+fn wiped_replica_does_not_act_as_sole_voter() {
     first_of_a_group_that_has_grown().unwrap();
 }
 
-/// Whether most voters were damaged and all came back.
+/// Returns whether a majority of the voters were corrupted and all recovered.
 fn run(seed: u64) -> Result<bool, Violation> {
     let (voters, faults) = [(3, Faults::SOME), (5, Faults::SOME), (3, Faults::CHURN)][(seed % 3) as usize];
     let mut cluster = Cluster::new(seed, voters, Faults { rot: 0, ..faults })?;
@@ -129,7 +129,7 @@ fn run(seed: u64) -> Result<bool, Violation> {
 }
 
 #[test]
-fn damage_at_any_moment_loses_nothing_and_whoever_was_covered_comes_back() {
+fn corruption_at_any_time_loses_nothing_and_covered_replicas_recover() {
     let mended =
         (0..600).filter(|seed| run(*seed).unwrap_or_else(|why| panic!("seed {seed}: {why}"))).count();
     assert!(mended >= 200, "{mended} groups had most of their voters damaged and went on");

@@ -1,12 +1,11 @@
-//! Groups of several voters in a toy world that loses, doubles, delays, reorders and crashes.
+//! Multi-voter groups under crashes and message loss, duplication, delay and reordering.
 //!
-//! Not here: the faults and the checks themselves (`replication::testing`). A failing seed is
-//! printed; running it again is running it the same.
+//! Faults and checks are in `replication::testing`. A failure prints the seed that reproduces it.
 
 use replication::testing::{Cluster, Faults, Violation};
 use replication::{Error, Input, ReplicaId};
 
-/// One run: trouble first, then peace, in which all must agree.
+/// Runs with faults, then without them until all replicas converge.
 fn run(seed: u64, voters: u64, faults: Faults) -> Result<Cluster, Violation> {
     let mut cluster = Cluster::new(seed, voters, faults)?;
     cluster.run(3000)?;
@@ -21,28 +20,28 @@ fn check(seed: u64, voters: u64, faults: Faults) -> u64 {
 }
 
 #[test]
-fn three_voters_agree_whatever_goes_wrong() {
+fn three_voters_converge_under_random_faults() {
     for seed in 0..150 {
         check(seed, 3, Faults::SOME);
     }
 }
 
 #[test]
-fn five_voters_agree_whatever_goes_wrong() {
+fn five_voters_converge_under_random_faults() {
     for seed in 0..30 {
         check(seed, 5, Faults::SOME);
     }
 }
 
 #[test]
-fn one_voter_agrees_with_itself_whatever_goes_wrong() {
+fn sole_voter_stays_consistent_under_random_faults() {
     for seed in 0..100 {
         check(seed, 1, Faults::SOME);
     }
 }
 
 #[test]
-fn members_come_and_go_whatever_goes_wrong() {
+fn membership_changes_are_safe_under_random_faults() {
     let (mut installed, mut joint, mut voters_max) = (0, 0, 0);
     for seed in 0..400 {
         let cluster =
@@ -52,7 +51,7 @@ fn members_come_and_go_whatever_goes_wrong() {
         joint += members.clone().filter(|members| members.is_joint()).count();
         voters_max = voters_max.max(members.map(|members| members.voters.len()).max().unwrap_or(0));
     }
-    // What is to be tested has happened, and often.
+    // Check that the runs exercised these cases often.
     assert!(installed > 100 && joint > 300 && voters_max == 5, "{installed} {joint} {voters_max}");
 }
 
@@ -70,7 +69,7 @@ fn same_seed_gives_the_same_run() {
     }
 }
 
-/// A cluster at peace, and who leads it.
+/// A converged cluster and its leader.
 fn settled() -> (Cluster, u64) {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).expect("a new cluster starts");
     cluster.converge().expect("nothing is in the way");
@@ -104,7 +103,7 @@ fn follower_refuses_proposals() {
 }
 
 #[test]
-fn read_at_a_follower_sees_all_that_was_committed_when_it_was_asked_for() {
+fn follower_read_covers_everything_committed_before_the_request() {
     let (mut cluster, leader) = settled();
     let follower = leader % 3 + 1;
     assert!(cluster.propose_at(leader, "paid").unwrap());
@@ -124,7 +123,7 @@ fn read_is_not_answered_by_a_leader_that_was_cut_off() {
     assert_eq!(cluster.reads(), []);
 }
 
-/// What a replica says to another after some inputs, while its disk answers at once.
+/// The messages that `from` sends to `to` after these inputs, with immediate syncs.
 fn says(cluster: &mut Cluster, (from, to): (u64, u64), inputs: Vec<Input>) -> Vec<Input> {
     let group = cluster.group(from).expect("it is up");
     inputs.into_iter().for_each(|input| group.step(input).expect("it is taken"));
@@ -143,7 +142,7 @@ fn entries_proposed_together_are_committed_in_one_round_trip_while_a_follower_ha
     let (mut cluster, leader) = settled();
     let answers = leader % 3 + 1;
     let before = cluster.group(leader).unwrap().last().index;
-    // More rounds than messages may be on their way to the third, which takes none. No time passes.
+    // More rounds than the in-flight limit for the third replica, which receives nothing. No time passes.
     for round in 1..=10 {
         for data in ["a", "b"] {
             cluster.group(leader).unwrap().propose(data.into()).unwrap();
@@ -156,7 +155,7 @@ fn entries_proposed_together_are_committed_in_one_round_trip_while_a_follower_ha
 }
 
 #[test]
-fn a_question_that_comes_twice_lets_no_old_answer_confirm_a_new_read() {
+fn duplicate_read_request_does_not_let_a_stale_response_confirm_a_new_read() {
     let (mut cluster, leader) = settled();
     let asks = leader % 3 + 1;
     let question = says(&mut cluster, (asks, leader), vec![Input::ReadIndex { id: 1 }]);
@@ -171,7 +170,7 @@ fn a_question_that_comes_twice_lets_no_old_answer_confirm_a_new_read() {
 }
 
 #[test]
-fn a_deposed_leader_sends_no_entries_that_it_had_ready() {
+fn deposed_leader_drops_its_queued_appends() {
     let (mut cluster, leader) = settled();
     let (heir, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let go_ahead = says(&mut cluster, (leader, heir), vec![Input::TransferTo { replica: ReplicaId(heir) }]);
@@ -183,7 +182,7 @@ fn a_deposed_leader_sends_no_entries_that_it_had_ready() {
 }
 
 #[test]
-fn leadership_goes_where_it_is_transferred() {
+fn leadership_transfers_to_the_target() {
     let (mut cluster, leader) = settled();
     let next = leader % 3 + 1;
     cluster.input(leader, Input::TransferTo { replica: ReplicaId(next) }).unwrap();
@@ -207,7 +206,7 @@ fn nothing_is_compacted_before_every_voter_has_it() {
     cluster.input(leader, Input::Compact { upto }).unwrap();
     assert!(cluster.group(leader).unwrap().first_index() <= everybody_has + 1);
     cluster.converge().unwrap();
-    // What comes after vouches for what was before.
+    // A later write is the durability marker for earlier ones.
     assert!(cluster.propose_at(leader, "after").unwrap());
     cluster.rest(10).unwrap();
     for id in 1..=3 {
@@ -216,8 +215,8 @@ fn nothing_is_compacted_before_every_voter_has_it() {
     }
 }
 
-/// Three voters, of which the leader and one follower have acknowledged an entry that the third has
-/// never seen; then all lose power, and what the follower had acknowledged last rots.
+/// The leader and one follower acknowledge an entry that the third voter lacks. Then all lose power, and the follower's
+/// last acknowledged write is corrupted.
 fn rotted() -> Result<(Cluster, u64, u64, u64), Violation> {
     let (mut cluster, leader) = settled();
     let (rots, lacks) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -233,7 +232,7 @@ fn rotted() -> Result<(Cluster, u64, u64, u64), Violation> {
 }
 
 #[test]
-fn a_replica_that_lost_what_it_acknowledged_elects_nobody_who_lacks_it() {
+fn replica_that_lost_an_acknowledged_entry_elects_no_candidate_without_it() {
     let (mut cluster, leader, rots, lacks) = rotted().unwrap();
     cluster.start_only(&[rots, lacks]).unwrap();
     cluster.rest(200).unwrap();
@@ -246,7 +245,7 @@ fn a_replica_that_lost_what_it_acknowledged_elects_nobody_who_lacks_it() {
 }
 
 #[test]
-fn an_older_copy_of_a_replica_commits_nothing_that_was_replaced_since_and_stops() {
+fn restored_older_copy_stops_instead_of_committing_replaced_entries() {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).unwrap();
     cluster.converge().unwrap();
     let deposed = cluster.leader().unwrap();
@@ -270,7 +269,7 @@ fn an_older_copy_of_a_replica_commits_nothing_that_was_replaced_since_and_stops(
 }
 
 #[test]
-fn a_replica_in_doubt_is_not_needed_to_go_on() {
+fn group_makes_progress_without_its_recovering_replica() {
     let (mut cluster, leader, _, lacks) = rotted().unwrap();
     cluster.start_only(&[leader, lacks]).unwrap();
     cluster.rest(200).unwrap();
@@ -279,7 +278,7 @@ fn a_replica_in_doubt_is_not_needed_to_go_on() {
 }
 
 #[test]
-fn a_group_whose_replicas_all_doubt_themselves_goes_on_once_all_are_up() {
+fn group_of_recovering_replicas_resumes_once_all_are_up() {
     let (mut cluster, _, _, _) = rotted().unwrap();
     for id in 1..=3 {
         cluster.doubt(id);
@@ -289,7 +288,7 @@ fn a_group_whose_replicas_all_doubt_themselves_goes_on_once_all_are_up() {
 }
 
 #[test]
-fn heartbeats_that_overtake_long_entries_keep_the_leader_and_have_few_more_sent() {
+fn heartbeats_overtaking_large_appends_keep_the_leader_and_cause_few_extra_sends() {
     let (mut cluster, leader) = settled();
     let follower = leader % 3 + 1;
     let is_heard =

@@ -1,14 +1,12 @@
-//! Two voters that keep a state, and a witness that keeps the log alone.
-//!
-//! Not here: groups in which all are equal (`three_voters`).
+//! Groups of two full voters and a witness, which stores only the log.
 
 use replication::testing::{Cluster, Faults, WITNESS};
 use replication::{Error, Input, MemberChange, Refusal, ReplicaId, Role};
 
-/// No faults, but spare replicas, and few entries held for members that are behind.
+/// No faults, but spare replicas and low log retention for lagging members.
 const PEACE: Faults = Faults { members: 1, ..Faults::NONE };
 
-/// A cluster at peace, who leads it, and the other voter with a state.
+/// A converged cluster, its leader and the other full voter.
 fn settled() -> (Cluster, u64, u64) {
     let mut cluster = Cluster::with_witness(1, PEACE).expect("a new cluster starts");
     cluster.converge().expect("nothing is in the way");
@@ -16,7 +14,7 @@ fn settled() -> (Cluster, u64, u64) {
     (cluster, leader, 3 - leader)
 }
 
-/// Proposes this often; how many of them were committed soon.
+/// Proposes `times` commands and returns how many were committed promptly.
 fn committed(cluster: &mut Cluster, leader: u64, times: usize) -> usize {
     let before = cluster.checks().committed().len();
     for _ in 0..times {
@@ -26,7 +24,7 @@ fn committed(cluster: &mut Cluster, leader: u64, times: usize) -> usize {
     cluster.checks().committed().len() - before
 }
 
-/// The last index that anybody knows to be committed.
+/// The highest commit index of any replica.
 fn acknowledged(cluster: &Cluster) -> u64 {
     cluster.checks().committed().last().map_or(0, |entry| entry.id.index)
 }
@@ -39,7 +37,7 @@ fn compact(cluster: &mut Cluster) {
 }
 
 #[test]
-fn two_voters_and_a_witness_agree_whatever_goes_wrong() {
+fn two_voters_and_a_witness_converge_under_random_faults() {
     let mut installed = 0;
     for seed in 0..300 {
         let faults = if seed % 3 == 0 { Faults::SOME } else { Faults::CHURN };
@@ -52,7 +50,7 @@ fn two_voters_and_a_witness_agree_whatever_goes_wrong() {
 }
 
 #[test]
-fn who_is_left_gets_from_the_witness_what_only_the_lost_voter_had() {
+fn surviving_voter_catches_up_from_the_witness() {
     let (mut cluster, lost, left) = settled();
     cluster.isolate(left);
     assert_eq!(committed(&mut cluster, lost, 8), 8);
@@ -67,7 +65,7 @@ fn who_is_left_gets_from_the_witness_what_only_the_lost_voter_had() {
 }
 
 #[test]
-fn a_full_witness_acknowledges_nothing_more_until_the_voter_that_lags_is_back() {
+fn full_witness_stops_acknowledging_until_the_lagging_voter_returns() {
     let (mut cluster, leader, lags) = settled();
     cluster.isolate(lags);
     let taken = committed(&mut cluster, leader, 60);
@@ -79,11 +77,11 @@ fn a_full_witness_acknowledges_nothing_more_until_the_voter_that_lags_is_back() 
 }
 
 #[test]
-fn a_witness_that_is_restarted_while_it_is_full_has_room_again_once_the_voter_is_back() {
+fn witness_restarted_while_full_compacts_once_the_voter_returns() {
     let (mut cluster, leader, lags) = settled();
     cluster.isolate(lags);
     committed(&mut cluster, leader, 60);
-    // Its last: nothing new reaches it while it is full.
+    // This is its last checkpoint, because it accepts nothing while full.
     cluster.checkpoint(WITNESS.0).expect("no violation");
     cluster.crash(WITNESS.0).expect("no violation");
     cluster.start_only(&[WITNESS.0]).expect("it opens");
@@ -97,7 +95,7 @@ fn a_witness_that_is_restarted_while_it_is_full_has_room_again_once_the_voter_is
 }
 
 #[test]
-fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_acknowledged() {
+fn losing_a_voter_while_the_witness_is_full_loses_no_acknowledged_entry() {
     let (mut cluster, lost, lags) = settled();
     cluster.isolate(lags);
     committed(&mut cluster, lost, 60);
@@ -105,7 +103,7 @@ fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_ac
     cluster.crash(lost).expect("no violation");
     cluster.mend();
     cluster.rest(200).expect("no violation");
-    // It has everything from the witness, which has no room for commands: it leads, and waits.
+    // It has caught up from the witness and leads, but waits because the witness is full.
     assert!(cluster.group(lags).is_some_and(|group| group.last().index >= all));
     assert_eq!(cluster.leader(), Some(lags));
     assert!(cluster.group(lags).is_some_and(|group| group.waits_for_a_voter()));
@@ -114,7 +112,7 @@ fn a_voter_lost_while_the_other_lags_all_that_the_witness_holds_costs_nothing_ac
 }
 
 #[test]
-fn each_site_may_be_lost_while_either_voter_lags_all_that_the_witness_holds() {
+fn any_site_may_fail_while_either_voter_lags_by_the_whole_witness_log() {
     for (lags, lost) in [1, 2].into_iter().flat_map(|lags| [1, 2, WITNESS.0].map(|lost| (lags, lost))) {
         let (mut cluster, ..) = settled();
         cluster.isolate(lags);
@@ -133,7 +131,7 @@ fn each_site_may_be_lost_while_either_voter_lags_all_that_the_witness_holds() {
 }
 
 #[test]
-fn a_witness_never_takes_office() {
+fn witness_never_becomes_an_established_leader() {
     let (mut cluster, leader, _) = settled();
     let refused = cluster.group(leader).expect("it is up").step(Input::TransferTo { replica: WITNESS });
     assert!(matches!(refused, Err(Error::Refused(Refusal::Members(_)))));
@@ -148,7 +146,7 @@ fn a_witness_never_takes_office() {
 }
 
 #[test]
-fn a_witness_that_joins_late_begins_where_all_others_are() {
+fn late_witness_starts_at_a_position_that_all_voters_have() {
     let (mut cluster, leader, lags) = settled();
     assert_eq!(committed(&mut cluster, leader, 40), 40);
     compact(&mut cluster);
@@ -165,7 +163,7 @@ fn a_witness_that_joins_late_begins_where_all_others_are() {
 }
 
 #[test]
-fn a_witness_joins_a_group_that_nobody_has_used_since_a_voter_was_started_again() {
+fn witness_joins_a_group_that_has_been_idle_since_a_voter_restarted() {
     let (mut cluster, leader, other) = settled();
     assert_eq!(committed(&mut cluster, leader, 40), 40);
     compact(&mut cluster);
@@ -184,7 +182,7 @@ fn a_witness_joins_a_group_that_nobody_has_used_since_a_voter_was_started_again(
 }
 
 #[test]
-fn the_only_voter_with_a_state_waits_for_nobody() {
+fn only_full_voter_never_waits_for_another_voter() {
     let (mut cluster, leader, other) = settled();
     let leaves = Input::ChangeMembers(vec![MemberChange::Remove(ReplicaId(other))]);
     cluster.group(leader).expect("it is up").step(leaves).expect("it may leave");
@@ -202,10 +200,10 @@ fn the_only_voter_with_a_state_waits_for_nobody() {
 }
 
 #[test]
-fn a_witness_does_not_wait_for_an_heir_that_is_gone() {
+fn witness_does_not_wait_for_a_failed_transfer_target() {
     for gone in [1, 2] {
         let (mut cluster, ..) = settled();
-        // Both voters hear of the witness' last entry, and neither that it is to lead.
+        // Both voters receive the witness's last entry, but neither receives the leadership transfer.
         let has_both = |cluster: &mut Cluster| {
             let witness = cluster.group(WITNESS.0).expect("it is up");
             [1, 2].iter().all(|voter| witness.behind(ReplicaId(*voter)) == Some(0))
@@ -225,7 +223,7 @@ fn a_witness_does_not_wait_for_an_heir_that_is_gone() {
 }
 
 #[test]
-fn a_witness_that_was_away_for_long_lets_the_last_voter_go_on() {
+fn witness_returning_after_a_long_outage_lets_the_last_voter_resume() {
     let (mut cluster, left, lost) = settled();
     cluster.isolate(WITNESS.0);
     assert_eq!(committed(&mut cluster, left, 40), 40);
@@ -238,7 +236,7 @@ fn a_witness_that_was_away_for_long_lets_the_last_voter_go_on() {
     cluster.rest(400).expect("no violation");
     assert_eq!(cluster.leader(), Some(left));
     assert_eq!(committed(&mut cluster, left, 3), 3);
-    // What the witness never had, the other has.
+    // The other voter has the entries that the witness never received.
     let all = acknowledged(&cluster);
     cluster.crash(left).expect("no violation");
     cluster.start_only(&[lost]).expect("no violation");
@@ -247,7 +245,7 @@ fn a_witness_that_was_away_for_long_lets_the_last_voter_go_on() {
 }
 
 #[test]
-fn a_witness_keeps_what_a_silent_learner_lacks_whose_promotion_is_on_its_way() {
+fn witness_retains_the_log_for_an_unreachable_learner_pending_promotion() {
     let (mut cluster, leader, _) = settled();
     let learner = ReplicaId(3);
     let change = |cluster: &mut Cluster, change| {
@@ -257,7 +255,7 @@ fn a_witness_keeps_what_a_silent_learner_lacks_whose_promotion_is_on_its_way() {
     change(&mut cluster, MemberChange::Learner(learner));
     cluster.isolate(learner.0);
     cluster.rest(40).expect("no violation");
-    // It is the promotion's own write that vouches for this one.
+    // The promotion's own write is the durability marker for this entry.
     assert_eq!(committed(&mut cluster, leader, 1), 1);
     change(&mut cluster, MemberChange::Voter(learner));
     compact(&mut cluster);

@@ -300,7 +300,7 @@ mod tests {
     use crate::testing::layout::layout;
 
     #[test]
-    fn of_many_names_those_with_most_work_are_told_and_the_rest_is_counted() {
+    fn names_with_most_work_are_listed_and_the_rest_counted() {
         let told = |names| {
             largest(
                 (1..=names).collect(),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_is_told_with_what_goes_on() {
+    fn degraded_status_lists_what_is_unavailable_and_what_works() {
         assert_eq!(degraded(&[]), []);
         let warnings = [&codes::NODE_SILENT, &codes::CATALOG_SILENT].map(|code| warning(code, String::new()));
         let found = degraded(&warnings);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_just_begun_says_what_it_does_not_know_yet() {
+    fn starting_node_reports_that_hubs_and_seed_nodes_are_unknown() {
         assert_eq!(catalog_unavailable(Duration::ZERO).detail, "no hub is known yet");
         let heard = catalog_unavailable(Duration::from_secs(1_700_000_000)).detail;
         assert_eq!(heard, "hubs are shown as of 2023-11-14T22:13:20.000Z");
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_credential_is_warned_of_two_weeks_before_its_end_unless_it_was_made_for_a_short_time() {
+    fn credential_warns_two_weeks_before_expiry_unless_short_lived() {
         let day = |day: i64| Timestamp::new(day * 86_400, 0);
         let made_for = |days: i64| CredentialView {
             name: "shop".to_owned(),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_is_named_with_what_becomes_of_its_replicas() {
+    fn unresponsive_node_warning_describes_replica_replacement() {
         let minutes = |count: u64| Duration::from_secs(60 * count);
         let told = |replaced_at: Option<Duration>| {
             let absence = Absence { since: minutes(7), replaced_at };
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_of_every_site_misses_no_owner() {
+    fn every_site_hub_gets_no_missing_owner_warning() {
         let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
         let told =
             |lease: &Lease| of_ownership("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_that_is_about_no_hub_is_told() {
+    fn setting_for_an_unknown_hub_causes_a_warning() {
         let file = "hubs.retention = ['Orders=forever', 'orders=2d', '*=1h']\nevents.hubs = ['*', 'ordres']";
         let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
         let told: Vec<String> =

@@ -21,14 +21,14 @@ pub const PROBE_HEADER: &str = "outlast-probe";
 pub enum Principal {
     /// A caller on a listener that requires no credentials.
     Local,
-    /// Another node of the cluster, as its session has proved.
+    /// Another node of the cluster, authenticated by its session.
     Node(NodeId),
     /// The holder of a credential.
     Known(Arc<CredentialView>),
 }
 
 impl Principal {
-    /// What the audit log calls them.
+    /// The caller's name in the audit log.
     pub fn name(&self) -> &str {
         match self {
             Self::Local => "local",
@@ -38,37 +38,37 @@ impl Principal {
     }
 }
 
-/// What is asked, as an operator grants it.
+/// A permission that a role can grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// See that a task hub takes calls.
+    /// Check that a task hub accepts calls.
     Connect,
-    /// See instances, their values and histories, hubs and nodes.
+    /// Read instances, their payloads and histories, hubs and nodes.
     Read,
-    /// See an instance's past, as who carries it on must.
+    /// Read an instance's history, as a worker must to replay it.
     Replay,
-    /// Start, signal, suspend, resume and end instances.
+    /// Start, signal, suspend, resume and terminate instances.
     Write,
     /// Remove instances.
     Purge,
-    /// Take work items and answer them.
+    /// Receive and complete work items.
     Work,
     /// Create and delete task hubs, drain and remove nodes.
     Administer,
-    /// Do what cannot be undone.
+    /// Perform irreversible operations.
     Recover,
-    /// Say who may come in, and see who did what.
+    /// Manage credentials and read the audit log.
     Secure,
     /// Manage hosted services, which run code on the nodes.
     Deploy,
-    /// Ask, work and wait for other nodes' clients and workers, who were authorised there.
+    /// Forward requests, work and waits for clients and workers that another node has authorised.
     Relay,
 }
 
 /// The target of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// The node itself, and what belongs to no task hub.
+    /// The node itself, and anything outside task hubs.
     Node,
     /// A task hub, by name.
     Hub(&'a str),
@@ -76,7 +76,7 @@ pub enum Resource<'a> {
     Instance(&'a str, &'a InstanceId),
 }
 
-/// All roles, from the one that may least.
+/// All roles, least privileged first.
 pub const ROLES: [Role; 7] = [
     Role::Viewer,
     Role::Worker,
@@ -100,7 +100,7 @@ pub fn role_name(role: Role) -> &'static str {
     }
 }
 
-/// What a role lets do. Whatever is not here, it does not.
+/// The actions that a role permits. All others are denied.
 pub fn grants(role: Role) -> &'static [Action] {
     use Action::{Administer, Connect, Deploy, Purge, Read, Recover, Replay, Secure, Work, Write};
     match role {
@@ -114,7 +114,7 @@ pub fn grants(role: Role) -> &'static [Action] {
     }
 }
 
-/// The principal may not do that.
+/// The principal is not authorised for the action.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Denied {
     name: String,
@@ -162,7 +162,7 @@ pub fn authorize_credential(principal: &Principal, hubs: &[String]) -> Result<()
     hubs.iter().try_for_each(|hub| authorize(principal, Action::Secure, Resource::Hub(hub)))
 }
 
-/// A credential for some task hubs is for nothing else.
+/// A credential scoped to task hubs grants no access to other resources.
 fn is_within(credential: &CredentialView, resource: Resource<'_>) -> bool {
     match resource {
         Resource::Node => credential.hubs.is_empty(),

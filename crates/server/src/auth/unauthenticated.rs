@@ -54,9 +54,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_has_enough_keeps_no_other_out_and_is_forgotten_with_its_last() {
+    fn limit_is_per_address_and_the_entry_is_removed_with_its_last_connection() {
         let newcomers = Arc::new(UnauthenticatedConnections::default());
-        // As a listener for both kinds of addresses sees them.
+        // IPv4-mapped, as on a dual-stack listener.
         let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
         let held: Vec<UnauthenticatedConnection> =
             (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();

@@ -118,7 +118,7 @@ mod tests {
     use crate::config::{Loader, Profile};
 
     #[test]
-    fn a_hub_keeps_everything_unless_a_time_is_said_of_it_or_of_all() {
+    fn retention_is_unlimited_without_a_hub_rule_or_wildcard() {
         let days = |file: &str, hub: &str| {
             let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
             loaded.config.hubs.retention.of(hub).map(|keep| keep.as_secs() / 86_400)
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_time_for_a_hub_that_is_not_there_puts_that_of_all_others_in_doubt() {
+    fn longer_retention_for_an_unknown_hub_is_flagged_as_a_possible_typo() {
         let slip = |text: &str, hub: &str| {
             let loaded = Loader::new(Profile::Serve).flag("--keep", "hubs.retention", text).load();
             let retention = loaded.expect("it loads").config.hubs.retention;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retention_that_may_be_meant_otherwise_is_refused() {
+    fn ambiguous_retention_is_rejected() {
         for (text, why) in [
             ("30d", "`30d` names no task hub"),
             ("orders=6m", "`6m` is too small"),

@@ -72,7 +72,7 @@ type Text = Result<String, &'static str>;
 #[derive(Debug)]
 pub struct Loader {
     profile: Profile,
-    /// What each key is set to, one list per rank: file, environment, flag.
+    /// Raw values, one list per source in rising precedence: file, environment, flag.
     ranks: [Vec<(String, Text, Origin)>; 3],
     problems: Vec<Problem>,
     otel: OtelVariables,
@@ -230,7 +230,7 @@ fn misspelt(variable: &str, meant: &Setting) -> Problem {
     }
 }
 
-/// The setting whose name needs the fewest single-letter edits, if that is few.
+/// The setting with the smallest edit distance to `key`, if it is close enough.
 fn nearest(key: &str) -> Option<&'static str> {
     SETTINGS
         .iter()
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_settings_and_bad_values_are_all_told_with_file_line_key_and_range() {
+    fn all_unknown_keys_and_bad_values_are_reported_with_file_line_key_and_range() {
         let file = "[http]\nlistn = \"127.0.0.1:1\"\n\n[hubs]\npartitions = 0\ncreate_on_use = 1.5\n";
         assert_eq!(
             problems(Loader::new(Profile::Serve).file("o.toml", file)),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_toml_is_told_with_its_line() {
+    fn invalid_toml_is_reported_with_its_line() {
         let found = problems(Loader::new(Profile::Serve).file("o.toml", "[http]\nlisten =\n"));
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("OL-1011: o.toml:2: "), "{found:?}");
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_may_be_no_proof_where_others_use_the_machine() {
+    fn untrusted_loopback_is_rejected_without_tls() {
         let wary = Loader::new(Profile::Serve).flag("--trust", "security.trust_loopback", "false");
         let told = problems(wary);
         assert!(told[0].starts_with("OL-1002: default: refusing to listen on 127.0.0.1:4001"), "{told:?}");

@@ -3,8 +3,8 @@
 //! `settings` declares the settings, `value` parses values, `file` parses TOML, `load` applies precedence,
 //! and `reference` generates `docs/reference/configuration.md`. The result is a [`Config`].
 //!
-//! Not here: reading files or the environment (the binary hands both over as text), and limits
-//! that all replicas must agree on (`engine::limits`).
+//! The binary reads the file and the environment and passes them in as text. Limits that all replicas must agree on are
+//! in `engine::limits`.
 
 mod backup;
 mod bootstrap;
@@ -52,5 +52,5 @@ pub use value::{Kind, Value};
 
 pub use crate::observe::log_settings::{Color, Format, Log};
 
-/// The reference page's place in the repository.
+/// Path of the reference page, relative to the repository root.
 pub const REFERENCE_PATH: &str = "docs/reference/configuration.md";

@@ -1,7 +1,6 @@
 //! Configuration errors, each with its source and error code.
 //!
-//! Not here: printing. The binary shows [`Problems`] and exits with the usage code; nothing has
-//! been opened or created by then.
+//! The binary prints [`Problems`] and exits with the usage code, before anything is opened or created.
 
 use std::fmt;
 
@@ -12,7 +11,7 @@ use crate::observe::codes::Code;
 pub struct Problem {
     /// The error code.
     pub code: &'static Code,
-    /// Which file and line, variable or flag.
+    /// The source: file and line, variable or flag.
     pub place: String,
     /// What is wrong there, and what would be allowed.
     pub detail: String,

@@ -1,4 +1,4 @@
-//! The reference page of settings, written from the table.
+//! Generates the settings reference page from the settings table.
 //!
 //! A test compares the page in the repository with this; `UPDATE_DOCS=1` lets the test rewrite it.
 

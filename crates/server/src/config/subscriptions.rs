@@ -260,14 +260,14 @@ mod tests {
     }
 
     #[test]
-    fn every_type_that_is_allowed_is_named() {
+    fn unknown_event_type_error_lists_all_valid_types() {
         let why = parse_types("ended").expect_err("there is no such type");
         let unnamed = Lifecycle::ALL.into_iter().find(|what| !why.contains(envelope::word(*what)));
         assert_eq!(unnamed, None, "{why}");
     }
 
     #[test]
-    fn everything_wrong_with_a_subscription_is_told_with_its_place() {
+    fn every_subscription_problem_is_reported_with_its_source() {
         let file = "[events.mail]\nurl = \"ftp://example.com\"\ntypes = \"ended\"\nsecrte = \"x\"\n";
         let found = Loader::new(Profile::Serve).file("o.toml", file).load().expect_err("it is wrong").0;
         let found: Vec<String> = found.iter().map(ToString::to_string).collect();
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_that_names_another_hub_does_not_end_that_of_this_one() {
+    fn subscription_on_another_hub_does_not_retire_one_of_the_same_name() {
         let table = "[events.mail]\nhub = 'order'\nurl = 'http://localhost/'\nsecret = 'whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw'";
         let events = |file: &str| {
             Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads").config.events

@@ -1,7 +1,6 @@
 //! Typed settings, and validation that spans several of them.
 //!
-//! Built from the table's values, so that a field here and its row in `settings` cannot disagree
-//! about bounds. Not here: defaults, parsing, precedence.
+//! Fields are built from the values of the `settings` table, so the two cannot disagree about bounds.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -75,7 +74,7 @@ pub struct Config {
     pub events: Events,
     /// `[work]`
     pub work: Work,
-    /// `[tls]`; `None`: there is no certificate.
+    /// `[tls]`; `None` if no certificate is configured.
     pub tls: Option<Tls>,
     /// `security.trust_loopback`
     pub loopback: Loopback,
@@ -497,7 +496,7 @@ fn read_storage(read: &Read<'_>) -> Storage {
     }
 }
 
-/// Takes values out of the table's map by the type their row promises.
+/// Reads values as the type that their row in `settings` declares.
 pub(super) struct Read<'a>(&'a Values);
 
 impl Read<'_> {
@@ -570,7 +569,7 @@ impl Read<'_> {
     }
 }
 
-/// Reached only by a mistake between this file and the table, which every test of the loader shows.
+/// Reachable only if this file and `settings` disagree on a type, which would fail every loader test.
 fn wrong<T>(key: &str, value: &Value) -> T {
     panic!("setting {key} is read with a type that differs from its declaration: {value:?}")
 }
@@ -580,7 +579,7 @@ mod tests {
     use crate::config::{Loader, Location, Profile};
 
     #[test]
-    fn a_node_is_reached_and_listens_where_it_was_told() {
+    fn advertised_and_listen_addresses_follow_the_settings() {
         let peers = |flags: &[(&str, &str)]| {
             let loader = Loader::new(Profile::Serve);
             let loader = flags.iter().fold(loader, |loader, (key, value)| loader.flag("test", key, value));
@@ -616,7 +615,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_says_where_it_is_or_does_not() {
+    fn location_settings_are_optional_and_validated() {
         let load = |key, value| Loader::new(Profile::Serve).flag("test", key, value).load();
         let location = |key, value| load(key, value).expect("allowed").config.location;
         assert_eq!(location("location.site", "none"), Location::default());

@@ -14,7 +14,7 @@ use crate::values::duration;
 pub enum Kind {
     /// Any text.
     Text,
-    /// Texts, separated by commas in a variable, an array in the file.
+    /// A list of strings: comma-separated in a variable, an array in the file.
     Texts,
     /// A path of the file system.
     Path,
@@ -72,25 +72,24 @@ impl fmt::Display for Kind {
 /// A value within its setting's bounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// Of [`Kind::Text`], [`Kind::Path`] and [`Kind::Choice`].
+    /// For [`Kind::Text`], [`Kind::Path`] and [`Kind::Choice`].
     Text(String),
-    /// Of [`Kind::Texts`].
+    /// For [`Kind::Texts`].
     Texts(Vec<String>),
-    /// Of [`Kind::Addresses`].
+    /// For [`Kind::Addresses`].
     Addresses(Vec<SocketAddr>),
-    /// Of [`Kind::Flag`].
+    /// For [`Kind::Flag`].
     Flag(bool),
-    /// Of [`Kind::Count`].
+    /// For [`Kind::Count`].
     Count(u64),
-    /// Of [`Kind::Bytes`].
+    /// For [`Kind::Bytes`].
     Bytes(u64),
-    /// Of [`Kind::Duration`].
+    /// For [`Kind::Duration`].
     Duration(Duration),
 }
 
 impl Value {
-    /// Reads a value as it stands in a variable or a flag. The error says what is wrong with it,
-    /// without the allowed range.
+    /// Parses a value in variable or flag syntax. The error does not include the allowed range.
     pub fn parse(kind: Kind, text: &str) -> Result<Self, String> {
         let text = text.trim();
         match kind {
@@ -184,7 +183,7 @@ fn show_millis(millis: u64) -> String {
     show_unit(millis, &by_size)
 }
 
-/// In the largest unit that shows the number exactly.
+/// Formats the number in the largest unit that represents it exactly.
 fn show_unit(number: u64, units: &[(&str, u64)]) -> String {
     let exact = units.iter().find(|(_, factor)| number > 0 && number.is_multiple_of(*factor));
     match exact {
@@ -200,7 +199,7 @@ mod tests {
     const SPAN: Kind = Kind::Duration { min: 1_000, max: 3_600_000 };
 
     #[test]
-    fn values_are_shown_as_they_are_written() {
+    fn values_round_trip_through_display() {
         let bytes = Kind::Bytes { min: 0, max: u64::MAX };
         let cases = [(SPAN, "90s"), (SPAN, "5m"), (bytes, "17MiB"), (bytes, "1GiB"), (bytes, "0")];
         for (kind, text) in cases {

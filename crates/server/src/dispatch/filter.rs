@@ -8,12 +8,12 @@ use engine::catalog::{Party, WorkerGrant};
 use super::offer::{Kind, PerKind};
 use super::size::SizeLimit;
 
-/// What a worker takes.
+/// The work that a worker accepts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Filter {
     /// Everything: the worker named nothing.
     Everything,
-    /// Only what is named. A kind without names: nothing of that kind.
+    /// Only the named work. A kind without names is not accepted.
     Named {
         /// Orchestrations, by exact name.
         turns: Names,
@@ -24,13 +24,13 @@ pub enum Filter {
     },
 }
 
-/// What a worker may have: what its filter accepts of partitions that its site and app own.
+/// A worker's eligibility: the work that its filter accepts, from partitions that its site and app own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Taker {
     pub(super) filter: Filter,
     pub(super) site: String,
     pub(super) app: String,
-    /// What it was handed and has not registered, whatever its filter says.
+    /// Work that it received and has not registered, regardless of its filter.
     pub(super) lacks: PerKind<Names>,
     /// Versions that it recently rejected.
     pub(super) rejects: PerKind<Names>,
@@ -46,38 +46,38 @@ impl Taker {
     }
 }
 
-/// Whose workers are meant.
+/// Selects workers by site, app and trust.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Whose {
-    /// Those at this site; `None`: at every site.
+    /// The required site; `None` for any.
     pub site: Option<String>,
-    /// Those of this app; `None`: of every app.
+    /// The required app; `None` for any.
     pub app: Option<String>,
-    /// The site whose free workers come first, if one's do.
+    /// The site whose free workers are preferred, if any.
     pub first: Option<String>,
-    /// Who of them is trusted; `None`: all are.
+    /// Restricts the selection to trusted workers; `None` trusts all.
     pub trusted: Option<Trusted>,
 }
 
 /// Workers that may run activities which need not run at the owner's site.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Trusted {
-    /// The owner's site: workers there need nobody's word.
+    /// The owner's site, whose workers need no grant.
     pub home: String,
-    /// Those elsewhere for whom the hub's operators have given theirs.
+    /// The operators' grants for workers at other sites.
     #[serde(skip)]
     pub grants: Arc<[WorkerGrant]>,
 }
 
 impl Whose {
-    /// Whether a worker of this site and app is meant.
+    /// Whether this selects a worker of this site and app.
     pub fn includes(&self, site: &str, app: &str) -> bool {
         self.site.as_ref().is_none_or(|own| own == site)
             && self.app.as_ref().is_none_or(|own| own == app)
             && self.trusts(site, |grant| grant.includes(site, app))
     }
 
-    /// Whether some worker at a site may be meant.
+    /// Whether this can select any worker at the site.
     pub fn may_be_at(&self, site: &str) -> bool {
         self.site.as_ref().is_none_or(|own| own == site)
             && self.trusts(site, |grant| grant.site.is_empty() || grant.site == site)
@@ -88,7 +88,7 @@ impl Whose {
     }
 }
 
-/// An owner's: a hub that names no app is every app's.
+/// Selects an owner's workers. A hub that names no app accepts every app.
 impl From<Party<'_>> for Whose {
     fn from(owner: Party<'_>) -> Self {
         let app = Some(owner.app).filter(|app| !app.is_empty());

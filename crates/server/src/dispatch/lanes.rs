@@ -16,7 +16,7 @@ use super::quota::ISOLATION;
 use super::size::{ItemSize, SizeLimit};
 use super::slot_table::{SlotTable, slot_ids};
 
-/// One worker's stream, never used again within a process.
+/// Identifies a worker's stream. Never reused within a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StreamId(pub(super) u64);
 
@@ -37,7 +37,7 @@ pub(super) struct LaneKey {
     pub(super) kind: Kind,
     pub(super) name: String,
     pub(super) version: String,
-    /// Who may take it.
+    /// The workers that may take it.
     pub(super) whose: Whose,
     pub(super) restriction: Option<Restriction>,
 }
@@ -93,9 +93,9 @@ impl Taker {
 /// Which end of a lane an item goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
-    /// It was handed out before.
+    /// For a redelivery.
     Front,
-    /// It is new.
+    /// For a new item.
     Back,
 }
 
@@ -109,9 +109,9 @@ struct Lane {
     members: usize,
     /// The classes whose filter accepts this lane.
     classes: Vec<ClassId>,
-    /// Partitions with work for this lane that found no room.
+    /// Partitions whose offers for this lane were dropped for lack of capacity.
     short: BTreeSet<PartitionId>,
-    /// How many waited when that last happened.
+    /// The lane's length at the last drop.
     full: usize,
 }
 
@@ -124,17 +124,17 @@ struct Class {
     /// Members with a free slot.
     free: PerKind<BTreeSet<StreamId>>,
     lane_turn: PerKind<LaneId>,
-    /// The last lane of this round. Lanes that come meanwhile have higher ids, and the round would never end.
+    /// The last lane of this round. New lanes have higher ids, and would otherwise prolong the round forever.
     round_end: PerKind<LaneId>,
     stream_turn: PerKind<StreamId>,
 }
 
-/// A worker, and what it has of each kind.
+/// A worker and its slot usage by kind.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     pub(super) class: ClassId,
     pub(super) limits: PerKind<u32>,
-    /// Of all kinds together.
+    /// The limit across all kinds.
     pub(super) at_once: u32,
     pub(super) used: PerKind<u32>,
     /// It takes nothing new, so that a suspect runs alone.
@@ -152,7 +152,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Whether it could have another of `kind`.
+    /// Whether it has a free slot for `kind`.
     pub(super) fn has_slot(&self, kind: Kind) -> bool {
         let PerKind { turns, activities, batches } = self.used;
         let spare = if kind == Kind::Activity { self.spare } else { 0 };
@@ -164,8 +164,8 @@ impl Stream {
 
 /// All lanes and classes.
 ///
-/// Invariant: an unblocked lane with waiting items has no class with a free member; whatever could be matched
-/// is matched at once. A lane that is short of work has more than half of what waited when it was full.
+/// Invariant: an unblocked lane with waiting items has no class with a free member, because matching is immediate. A
+/// lane with dropped offers has more than half of the length that it had at the last drop.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     lanes: SlotTable<LaneId, Lane>,
@@ -174,15 +174,15 @@ pub(super) struct Lanes {
     class_ids: BTreeMap<Taker, ClassId>,
     /// Invariant: how many items wait in all lanes of a kind.
     waiting: PerKind<usize>,
-    /// Lanes with waiting items, by how many.
+    /// Lanes with waiting items, ordered by length.
     lengths: BTreeSet<(usize, LaneId)>,
-    /// Partitions that are to offer again what found no room.
+    /// Partitions that must repeat their dropped offers.
     missed: BTreeSet<PartitionId>,
     /// Quotas that allow no further delivery.
     exhausted: BTreeSet<String>,
 }
 
-/// The next of `set` after `turn`, around the end; remembers it in `turn`.
+/// The next element of `set` after `turn`, wrapping around. Stores it in `turn`.
 fn next_around<T: Ord + Copy>(set: &BTreeSet<T>, turn: &mut T, avoid: Option<T>) -> Option<T> {
     let is_wanted = |candidate: &T| Some(*candidate) != avoid;
     let found = if set.len() <= 1 {
@@ -207,8 +207,7 @@ impl Lane {
         !self.is_blocked && !self.waiting.is_empty()
     }
 
-    /// The next worker with a free slot, at a site if one is named. Classes take turns, and within a class its
-    /// workers.
+    /// The next worker with a free slot, at the given site if any. Round-robin over classes, then over their workers.
     fn next_worker(
         &mut self,
         classes: &mut SlotTable<ClassId, Class>,
@@ -241,7 +240,7 @@ impl Lanes {
         is_same
     }
 
-    /// The lane of this key, with one more member.
+    /// Adds a member to this key's lane, and returns the lane.
     pub(super) fn join_lane(&mut self, key: LaneKey) -> LaneId {
         if let Some(id) = self.lane_ids.get(&key) {
             if let Some(lane) = self.lanes.get_mut(id) {
@@ -269,7 +268,7 @@ impl Lanes {
         }
     }
 
-    /// Puts an item in its lane, to wait; where it stands there.
+    /// Queues an item in its lane, and returns its position.
     pub(super) fn wait(&mut self, id: LaneId, item: ItemId, end: End, flow: Option<Flow>) -> Place {
         let Some(lane) = self.lanes.get_mut(&id) else { return Place::default() };
         let before = lane.waiting.len();
@@ -289,7 +288,7 @@ impl Lanes {
         self.measure(id, before);
     }
 
-    /// Sees to all that depends on how many items wait in a lane. There were so many before.
+    /// Updates the state that depends on a lane's length, which was `before`.
     fn measure(&mut self, id: LaneId, before: usize) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let (kind, length) = (lane.key.kind, lane.waiting.len());
@@ -312,14 +311,14 @@ impl Lanes {
         self.lanes.get(&id).map_or(0, |lane| lane.waiting.len())
     }
 
-    /// The lane in which most items wait, how many, and the last of them.
+    /// The longest lane's length, id and last item.
     pub(super) fn longest(&self) -> Option<(usize, LaneId, ItemId)> {
         let (length, id) = self.lengths.last()?;
         Some((*length, *id, self.lanes.get(id)?.waiting.last()?))
     }
 
-    /// Work of a partition found no room in a lane, where so many wait. Once half of them are gone it is offered
-    /// again.
+    /// Records that a partition's offer was dropped from a lane of this length. It is requested again once the length
+    /// has halved.
     pub(super) fn miss(&mut self, id: LaneId, partition: PartitionId, length: usize) {
         if let Some(lane) = self.lanes.get_mut(&id) {
             lane.short.insert(partition);
@@ -327,7 +326,7 @@ impl Lanes {
         }
     }
 
-    /// Whether older work waits for room in a lane. Then this partition's is offered again with it.
+    /// Whether the lane has older dropped offers. If so, this partition's are requested again with them.
     pub(super) fn miss_too(&mut self, id: LaneId, partition: PartitionId) -> bool {
         let Some(lane) = self.lanes.get_mut(&id).filter(|lane| !lane.short.is_empty()) else { return false };
         lane.short.insert(partition);
@@ -338,13 +337,12 @@ impl Lanes {
         !self.missed.is_empty()
     }
 
-    /// The partitions that are to offer again what found no room.
+    /// Takes the partitions that must repeat their dropped offers.
     pub(super) fn take_missed(&mut self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut self.missed)
     }
 
-    /// A worker for an item of this lane, another than `avoid` where there is one, and at the site that comes
-    /// first where one does.
+    /// A worker for an item of this lane, if possible other than `avoid` and at the preferred site.
     pub(super) fn worker_for(&mut self, id: LaneId, avoid: Option<StreamId>) -> Option<StreamId> {
         let lane = self.lanes.get_mut(&id).filter(|lane| !lane.is_blocked)?;
         let first = lane.key.whose.first.clone();
@@ -415,7 +413,7 @@ impl Lanes {
         takers.filter(|taker| whose.includes(&taker.site, &taker.app)).map(|taker| taker.size).collect()
     }
 
-    /// The class of a worker, with one more member.
+    /// Adds a worker to its class, and returns the class.
     pub(super) fn join_class(&mut self, taker: Taker) -> ClassId {
         if let Some(id) = self.class_ids.get(&taker) {
             if let Some(class) = self.classes.get_mut(id) {
@@ -446,7 +444,7 @@ impl Lanes {
         id
     }
 
-    /// One member of the class has gone.
+    /// Removes a worker from its class.
     pub(super) fn leave_class(&mut self, id: ClassId, stream: StreamId) {
         self.mark(id, stream, PerKind::default());
         let Some(class) = self.classes.get_mut(&id) else { return };
@@ -461,12 +459,12 @@ impl Lanes {
         }
     }
 
-    /// What the workers of a class take.
+    /// The work that a class accepts.
     pub(super) fn taker(&self, id: ClassId) -> Option<&Taker> {
         self.classes.get(&id).map(|class| &class.taker)
     }
 
-    /// Says of which kinds a worker has a free slot.
+    /// Records the kinds for which a worker has a free slot.
     pub(super) fn mark(&mut self, class: ClassId, stream: StreamId, free: PerKind<bool>) {
         let Some(class) = self.classes.get_mut(&class) else { return };
         for kind in Kind::ALL {
@@ -484,12 +482,12 @@ impl Lanes {
         self.waiting
     }
 
-    /// Whether workers of a class may take what is in a lane.
+    /// Whether a class may take a lane's items.
     pub(super) fn is_for(&self, lane: LaneId, class: ClassId) -> bool {
         self.lanes.get(&lane).is_some_and(|lane| lane.classes.contains(&class))
     }
 
-    /// Whether a worker of these is connected.
+    /// Whether any of these workers is connected.
     pub(super) fn has_workers_of(&self, whose: &Whose) -> bool {
         self.classes.values().any(|class| whose.includes(&class.taker.site, &class.taker.app))
     }
@@ -500,7 +498,7 @@ impl Lanes {
         takers.filter(|taker| whose.includes(&taker.site, &taker.app)).any(|taker| taker.takes(what))
     }
 
-    /// How many workers would take what is in a lane if they were of its owner.
+    /// The number of workers that would accept a lane's items if they belonged to its owner.
     pub(super) fn standing_by(&self, key: &LaneKey) -> usize {
         let others = self.classes.values().filter(|class| {
             let taker = &class.taker;
@@ -509,7 +507,7 @@ impl Lanes {
         others.map(|class| class.members).sum()
     }
 
-    /// How many items there are, waiting or not, that workers at a site may have.
+    /// The number of items, waiting or not, that workers at a site may take.
     pub(super) fn open_at(&self, site: &str) -> PerKind<usize> {
         let mut open = PerKind::default();
         for Lane { key, members, .. } in self.lanes.values() {
@@ -534,7 +532,7 @@ impl Lanes {
         parties
     }
 
-    /// What a lane is for, and whether any connected worker accepts it.
+    /// A lane's key, and whether any connected worker accepts it.
     pub(super) fn key(&self, id: LaneId) -> Option<(&LaneKey, bool)> {
         self.lanes.get(&id).map(|lane| (&lane.key, !lane.classes.is_empty()))
     }

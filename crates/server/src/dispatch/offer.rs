@@ -76,14 +76,14 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Each of them.
+    /// All kinds.
     pub const ALL: [Self; 3] = [Self::Turn, Self::Activity, Self::Batch];
 }
 
 /// Work, the partition it belongs to, and what a worker must have registered to take it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
-    /// Whose work it is.
+    /// The partition that offers it.
     pub partition: PartitionId,
     pub work: Work,
     /// The name of the orchestration, activity or entity.
@@ -92,10 +92,10 @@ pub struct Offer {
     pub version: Text,
 }
 
-/// What the partition said to a completion.
+/// The partition's verdict on a completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// `Reply::Done`: it counted, and this work is done.
+    /// `Reply::Done`: the completion was applied, and this work is done.
     Accepted,
     /// Any other reply, including `Reply::Unchanged`: the completion was rejected or a duplicate. The current
     /// holder keeps the work.
@@ -122,7 +122,7 @@ impl<T> PerKind<T> {
         }
     }
 
-    /// The value of `kind`, to change.
+    /// The value of `kind`, mutably.
     pub fn of_mut(&mut self, kind: Kind) -> &mut T {
         match kind {
             Kind::Turn => &mut self.turns,
@@ -140,7 +140,7 @@ pub struct Queue {
     pub name: String,
     /// Their version, or "".
     pub version: String,
-    /// How many wait.
+    /// The number of waiting items.
     pub waiting: usize,
     /// Whether any connected worker takes them at all.
     pub taken: bool,

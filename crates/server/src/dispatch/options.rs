@@ -4,31 +4,31 @@
 
 use std::time::Duration;
 
-/// What an operator may set (`work.*` in the configuration).
+/// Dispatch settings (`work.*` in the configuration).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// Slots of a worker that states none, for each kind: the SDKs send 0 for "not stated".
     pub slots_default: u32,
-    /// Slots a worker may ask for, for each kind: each may hold a work item.
+    /// Maximum slots per worker and kind. Each may hold a work item.
     pub slots_max: u32,
     /// Maximum items in the matcher. Further offers are dropped and requested again later. At about 300 bytes
     /// per item, this bounds a hub without workers to some 60 MB.
     pub items_max: usize,
-    /// How often an item is handed out before it is given up as harmful.
+    /// Maximum delivery attempts before an item is treated as poison.
     pub attempts_max: u32,
     /// Bytes of a work item, unless its worker or hub sets a limit.
     pub item_bytes_max: usize,
-    /// How often in a row an item is handed out again at once when its worker goes away.
+    /// Consecutive redeliveries without backoff after worker disconnects.
     pub attempts_at_once: u32,
     /// How long a worker may take for an orchestrator turn or an entity's batch.
     pub turn_max: Option<Duration>,
     /// The same for an activity.
     pub activity_max: Option<Duration>,
-    /// How often slow work is looked for.
+    /// The interval between timeout checks.
     pub check_every: Duration,
-    /// The wait after an item was given back for the first time; it doubles each time.
+    /// The backoff after an item is first abandoned. It doubles each time.
     pub backoff_min: Duration,
-    /// The longest such wait.
+    /// The maximum backoff.
     pub backoff_max: Duration,
 }
 
@@ -51,13 +51,13 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The wait after `setbacks` earlier ones.
+    /// The backoff after `setbacks` earlier ones.
     pub(super) fn backoff(&self, setbacks: u32) -> Duration {
         let factor = 2u32.saturating_pow(setbacks.min(16));
         self.backoff_min.saturating_mul(factor).min(self.backoff_max)
     }
 
-    /// The slots a worker gets that asked for `asked`.
+    /// The slots granted to a worker that requested `asked`.
     pub(super) fn slots(&self, asked: i32) -> u32 {
         match u32::try_from(asked) {
             Ok(0) | Err(_) => self.slots_default,

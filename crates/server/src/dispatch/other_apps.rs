@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn who_tries_again_and_again_is_news_once_an_hour() {
+    fn repeated_rejections_are_reported_once_an_hour() {
         let (strangers, second) = (OtherAppWorkers::default(), Duration::from_secs);
         let news = (0..7_300).filter(|now| strangers.sent_away(("west", "laptop"), second(*now)));
         assert_eq!(news.collect::<Vec<u64>>(), [0, 3_600, 7_200]);

@@ -22,7 +22,7 @@ impl Owner {
         Party { site: &self.site, app: &self.app }
     }
 
-    /// An epoch has one owner; but the first may have begun before it was known whose it is.
+    /// An epoch has one owner, but the first epoch may start before its owner is known.
     pub(crate) fn comes_after(&self, own: &Self) -> bool {
         let nobody = Party { site: "", app: "" };
         let names_first = own.party() == nobody && self.party() != nobody && own.epoch.0 <= 1;

@@ -22,7 +22,7 @@ pub(super) const ISOLATION: &str = "";
 pub(super) const PERMIT_LEASE: Duration = Duration::from_secs(2);
 /// How long the ledger reserves them.
 const RESERVED_FOR: Duration = Duration::from_secs(3);
-/// How long a silent node's running activities still count.
+/// How long an unresponsive node's running activities still count.
 const RUNNING_FOR: Duration = Duration::from_secs(10);
 /// Seconds after which permits that cannot be divided evenly pass to the next nodes.
 const ROTATION_SECONDS: u64 = 2;

@@ -21,14 +21,14 @@ use crate::node::cluster::lineages;
 use crate::observe::codes::{self, Code};
 use crate::peers::identity::files::Files;
 
-/// One thing that was found.
+/// One result of the verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The file or directory, and the position in it where one is known.
     pub place: String,
-    /// What is there.
+    /// The description for the operator.
     pub detail: String,
-    /// The entry of the register; none where all is well.
+    /// The error code; `None` if there is no problem.
     pub code: Option<&'static Code>,
 }
 
@@ -39,13 +39,13 @@ impl Finding {
     }
 }
 
-/// Reads everything under a data directory of this machine.
+/// Verifies a data directory on the local file system.
 pub fn examine(data: &Path) -> Vec<Finding> {
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
     examine_on(&disk, data)
 }
 
-/// Reads everything under a data directory of some disk.
+/// Verifies a data directory on `disk`.
 pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     let (log, dir) = (data.join("log"), data.join("tables"));
     let glass: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
@@ -60,7 +60,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     let (mut findings, left) = match open_log(Arc::clone(&glass), &log) {
         Ok((_, recovered)) => {
             let mut findings = findings_of(&recovered, &log);
-            // The word of a node alone has to do.
+            // Only cluster members have peers to recover from. A standalone node must trust its own log.
             if matches!(Files::new(Arc::clone(&glass), data).read(), Ok(Some(_))) {
                 findings.extend(recovery::findings(&recovered));
             }
@@ -79,13 +79,13 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     findings
 }
 
-/// What a later edition has written is not for this program to judge, or to add to.
+/// Rejects a WAL of a later cluster version, which this binary must neither verify nor append to.
 fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Wal, Recovered), Error> {
     storage::log::check_edition(&*disk, dir, EDITION)?;
     Wal::open(disk, dir, storage::log::Options::default())
 }
 
-/// What keeps a node of a cluster from proving who it is, if anything.
+/// Finds a problem with the identity files that would keep a cluster node from authenticating.
 fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
     let files = Files::new(disk, data);
     let usable =
@@ -94,8 +94,8 @@ fn of_identity(disk: Arc<dyn Disk>, data: &Path) -> Option<Finding> {
     Some(Finding { place: data.display().to_string(), detail: refusal.text, code: Some(refusal.code) })
 }
 
-/// Lets those groups of a damaged log go on that have lost nothing that they need. The log is opened as a start does it,
-/// and added to. `false`: there are none, and no file was changed.
+/// Recovers the groups whose WAL corruption affects only obsolete records. Opens the WAL as startup does, and appends
+/// to it. Returns `false`, with no file changed, if there are no such groups.
 pub fn salvage(data: &Path) -> Result<bool, Error> {
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk);
     let open = |disk| open_log(disk, &data.join("log"));
@@ -188,7 +188,7 @@ mod tests {
 
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
 
-    /// A log with some entries, closed in order.
+    /// Creates a cleanly closed WAL with a few entries.
     fn data(disk: &Arc<dyn Disk>) -> std::path::PathBuf {
         let data = std::path::PathBuf::from("/data");
         let options = storage::log::Options::small();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_directory_has_no_findings_that_ask_for_anything() {
+    fn intact_directory_has_no_actionable_findings() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let findings = examine_on(&disk, &data(&disk));
         assert!(findings.iter().all(|finding| finding.code.is_none()), "{findings:?}");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_is_told_with_file_and_position_and_nothing_is_changed() {
+    fn bit_flip_is_reported_with_file_and_offset_and_nothing_is_changed() {
         let sim = SimDisk::new(1);
         let disk: Arc<dyn Disk> = Arc::new(sim.clone());
         let data = data(&disk);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_cannot_be_read_is_told() {
+    fn unreadable_certificate_is_reported() {
         let sim = SimDisk::new(1);
         let disk: Arc<dyn Disk> = Arc::new(sim.clone());
         let (data, entropy) = (data(&disk), platform::fault::SimEntropy::new(1));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn queued_writes_and_histories_that_cannot_be_read_are_told() {
+    fn unreadable_write_queue_and_lineage_file_are_reported() {
         for file in ["queued.redb", "cluster/histories"] {
             let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
             let data = data(&disk);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_a_later_edition_is_told_as_a_start_would() {
+    fn later_cluster_version_is_reported_as_at_startup() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let data = data(&disk);
         for (edition, code) in [(EDITION, None), (EDITION + 1, Some(&codes::FORMAT_UNKNOWN))] {
@@ -267,14 +267,14 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_a_log_is_told() {
+    fn missing_wal_is_reported() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let findings = examine_on(&disk, Path::new("/nothing"));
         assert!(findings[0].is_damage());
     }
 
     #[test]
-    fn tables_without_a_log_are_no_new_directory() {
+    fn tables_without_a_wal_are_not_treated_as_a_new_directory() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let file = Path::new("/data/tables/hub-0-partition-0.redb");
         drop(storage::Tables::open(Arc::clone(&disk), file, Default::default()).expect("a file"));

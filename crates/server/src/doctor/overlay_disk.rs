@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back_and_never_reaches_the_disk() {
+    fn writes_are_readable_but_never_reach_the_disk() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let path = Path::new("/f");
         let real = disk.open(path, Mode::Create).expect("a new file");

@@ -16,20 +16,20 @@ use super::{Finding, finding_of};
 use crate::node::tables_file;
 use crate::observe::codes;
 
-/// The entries of one partition that the log still has.
+/// The range of a partition's entries that the WAL retains.
 #[derive(Debug, Clone, Copy)]
 struct Entries {
-    /// Those up to this one are gone, because the table file has what they changed.
+    /// The last compacted index. The table file must cover it.
     after: u64,
     last: u64,
 }
 
 impl Entries {
     const NONE: Self = Self { after: 0, last: 0 };
-    /// The log is damaged, as is told elsewhere.
+    /// For a corrupt log, which is reported separately.
     const UNKNOWN: Self = Self { after: 0, last: u64::MAX };
 
-    /// Whether the log is sound, and has let none of them go.
+    /// Whether the log is intact and was never compacted.
     fn are_all(self) -> bool {
         self.after == 0 && (1..u64::MAX).contains(&self.last)
     }
@@ -40,16 +40,16 @@ impl Entries {
     }
 }
 
-/// What the log has left for each table file.
+/// The retained log range for each table file.
 #[derive(Debug)]
 pub(super) struct Left {
     files: BTreeMap<PathBuf, Entries>,
-    /// For those of which the log says nothing.
+    /// The range for files that have no group in the WAL.
     others: Entries,
 }
 
 impl Left {
-    /// For the files in the directory `tables`.
+    /// Derives the ranges for the files in the directory `tables`.
     pub(super) fn of(log: &Recovered, tables: &Path) -> Self {
         let damaged = log.quarantined.keys().map(|group| (*group, Entries::UNKNOWN));
         let sound = log.groups.iter().chain(&log.salvageable).map(|(group, log)| (*group, Entries::of(log)));
@@ -61,13 +61,13 @@ impl Left {
         Self { files: files.collect(), others }
     }
 
-    /// The log cannot be read.
+    /// For an unreadable WAL.
     pub(super) fn unknown() -> Self {
         Self { files: BTreeMap::new(), others: Entries::UNKNOWN }
     }
 }
 
-/// Reads every table file that is in a directory, or should be.
+/// Verifies every table file that exists or is expected in a directory.
 pub(super) fn examine(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> Vec<Finding> {
     match files(glass, dir, left) {
         Ok(files) => files.iter().flat_map(|(file, left)| examine_one(glass, file, *left)).collect(),
@@ -79,7 +79,7 @@ pub(super) fn examine(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> Vec<Find
     }
 }
 
-/// Reads a table file that no log belongs to, if it is there.
+/// Verifies a table file that has no log, if it exists.
 pub(super) fn examine_alone(glass: &Arc<dyn Disk>, path: &Path) -> Vec<Finding> {
     if glass.exists(path).unwrap_or(true) { examine_one(glass, path, Entries::UNKNOWN) } else { Vec::new() }
 }
@@ -98,7 +98,7 @@ fn files(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> io::Result<BTreeMap<P
 fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding> {
     let place = path.display().to_string();
     let is_there = glass.exists(path).unwrap_or(true);
-    // As a start does: another replica's rows may be about to take the file's place.
+    // Open it as startup does: a snapshot may be about to replace the file.
     let every_page = Options { verify_bytes_max: u64::MAX, ..Options::default() };
     let opened = snapshot::open(Arc::clone(glass), path, left.after, every_page);
     let mut findings = match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
@@ -123,7 +123,7 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
     findings
 }
 
-/// What neither the log has nor a table file with the changes of all entries up to `applied`.
+/// Describes the entries that are in neither the log nor a table file at index `applied`.
 fn missing(is_there: bool, applied: u64, Entries { after, last }: Entries) -> Option<String> {
     if applied < after && !is_there {
         Some(format!("the file is missing, and the log begins after entry {after}"))
@@ -149,7 +149,7 @@ mod tests {
     const GROUP: GroupKey = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
     const FILE: &str = "/data/tables/hub-1-partition-0.redb";
 
-    /// A log that has entries 13 to 20 of a partition, and its table file at some entry.
+    /// The findings for a log with entries 13 to 20 and a table file at `applied`.
     fn found(applied: Option<u64>) -> Vec<Finding> {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let log = Path::new("/data/log");
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_file_that_lacks_what_the_log_has_let_go_is_told() {
+    fn table_file_behind_the_compaction_point_is_reported() {
         for (applied, said) in
             [(None, "is missing"), (Some(11), "ends at entry 11"), (Some(21), "log ends at")]
         {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_damaged_file_whose_log_has_everything_may_be_moved_away() {
+    fn corrupt_table_file_may_be_moved_away_only_if_its_log_is_complete() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         drop(Tables::open(Arc::clone(&disk), Path::new(FILE), Options::default()).unwrap());
         disk.open(Path::new(FILE), platform::Mode::ReadWrite).unwrap().set_len(0).unwrap();

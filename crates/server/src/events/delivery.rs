@@ -29,10 +29,10 @@ use crate::webhook::post::{self, Connections};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
 const PAGE: usize = 512;
-/// Each acknowledgement is an entry of the log.
+/// Acknowledgements are batched, because each costs a log entry.
 const ACKNOWLEDGED_TOGETHER: u64 = 512;
 
-/// What all couriers of a node share.
+/// State shared by all webhook senders of a node.
 #[derive(Debug)]
 struct Shared {
     node: Arc<Node>,
@@ -61,7 +61,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     announcers.shutdown().await;
 }
 
-/// Serves the partitions of a hub that are led here.
+/// Serves the hub's locally led partitions.
 async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     let settings = &shared.node.config().events;
     let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name());
@@ -81,7 +81,7 @@ async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     .await;
 }
 
-/// What is to be done for each partition of a hub.
+/// The delivery settings shared by a hub's partitions.
 #[derive(Debug)]
 struct Serving {
     shared: Arc<Shared>,
@@ -116,11 +116,11 @@ impl Serving {
             );
         }
         while couriers.join_next().await.is_some() {}
-        // Nothing to do until another leadership.
+        // Nothing more to do in this leadership.
         std::future::pending::<()>().await;
     }
 
-    /// The standing of a partition's feed once it is as it should be.
+    /// Configures a partition's feed, retrying until it succeeds, and returns its status.
     async fn configured(&self, partition: PartitionId) -> FeedStatus {
         let mut failures = 0;
         loop {
@@ -136,7 +136,7 @@ impl Serving {
         }
     }
 
-    /// A subscription that this node's settings say nothing of stays: other nodes' may, and its events wait for them.
+    /// Keeps subscriptions unknown to this node: other nodes may have them configured, so their events must wait.
     async fn configure(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
         let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
         let names = standing.subscriptions.iter().map(|known| &known.name);
@@ -148,7 +148,7 @@ impl Serving {
             tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events are waiting for a node that has their subscription configured");
             keep = keep.max(standing.keep);
         }
-        // This node may be the last that has not been told to keep more for a receiver that is down.
+        // Retention may have been raised for a failed receiver on every node but this one.
         let is_behind = |upto: u64| standing.last.saturating_sub(upto) > keep;
         let goes_on = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
         if standing.subscriptions.iter().any(|known| goes_on(&known.name) && is_behind(known.upto)) {
@@ -156,7 +156,7 @@ impl Serving {
         }
         let wanted: BTreeSet<&String> =
             self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
-        // A leader before this one may have stopped in the middle of forgetting.
+        // A previous leader may have stopped while deleting the feed's events.
         let has_leftovers = keep == 0 && standing.last >= standing.first.max(1);
         if standing.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
             return Ok(standing);
@@ -192,7 +192,7 @@ impl Run {
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
-            // New events do not wait for thousands of letters, nor letters for events.
+            // Interleave new events and dead letters, so that neither starves the other.
             if growth.has_changed().unwrap_or(false) {
                 tell_growth(&mut courier, &mut growth, &mut asked);
             }
@@ -267,7 +267,7 @@ impl Run {
         let subscription = &self.subscription;
         let (kind, body) = envelope::body((subscription.format, subscription.batch), &origin, events);
         let mut id = events.first().map(|event| origin.id(event)).unwrap_or_default();
-        // Receivers pass over an id that they know, and a repeat may have more events than the post before it.
+        // Receivers deduplicate by id, and a retry may contain more events than the original post.
         id.extend(events.iter().skip(1).map(|event| format!("-{}", event.number)).next_back());
         self.receiver.post(id, (kind, body)).await
     }
@@ -276,7 +276,7 @@ impl Run {
         self.hub.event_origin(self.partition, self.lineage)
     }
 
-    /// Gives why the post has failed, if it has; `before`: that of the post before it, which is not told again.
+    /// Records the outcome and returns any failure reason. A reason equal to `before` is not logged again.
     fn count(&self, outcome: &Outcome, events: &[LifecycleEvent], before: Option<&str>) -> Option<String> {
         let (hub, subscription) = (self.hub.name(), &self.subscription.name);
         let count = u64::try_from(events.len()).unwrap_or(u64::MAX);

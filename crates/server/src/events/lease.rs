@@ -16,9 +16,9 @@ use super::sender::pause_after;
 use crate::node::{Hub, Node};
 use crate::partition::messages::Unavailable;
 
-/// The partition whose feed has them.
+/// The partition whose feed holds lease events.
 pub(super) const TOLD_IN: PartitionId = PartitionId(0);
-/// How often it is tried to tell of a worker that was refused.
+/// Maximum attempts to append an event such as a worker's rejection.
 const REFUSED_ATTEMPTS: u32 = 4;
 
 /// Appends lease events after position `told`, until cancelled.
@@ -43,7 +43,7 @@ pub(super) async fn tell(node: &Node, hub: &Hub, mut told: Option<LeasePlace>) {
     }
 }
 
-/// Tells what is new; how far the feed is then.
+/// Appends new lease events and returns the feed's lease position.
 async fn tell_once(
     node: &Node,
     hub: &Hub,
@@ -65,8 +65,8 @@ async fn tell_once(
     }
 }
 
-/// Tells the feed that a worker of another app was refused, from its party to the owner's. Where the feed is
-/// told of other things all the time, or nobody leads, this is given up: the worker comes again.
+/// Appends an event for a rejected worker of another app: `from` is the worker and `to` the owner. The event is dropped
+/// under constant contention or without a leader, since the worker will reconnect.
 pub async fn tell_of_refused(hub: Arc<Hub>, lease: Lease, (site, app): (String, String)) {
     let event = LeaseEvent {
         what: Lifecycle::RefusedWorker.into(),
@@ -91,7 +91,7 @@ pub(super) async fn append(hub: &Hub, event: LeaseEvent) -> bool {
             let tell = TellOfLease { after: Some(place), upto: place, events: vec![event.clone()] };
             match hub.ask_partition(TOLD_IN, Command::TellOfLease(tell)).await {
                 Ok(Reply::Unchanged) => {}
-                // Nobody knows whether it is there; it is not told twice.
+                // The outcome is unknown, and a retry could append a duplicate.
                 Ok(_) | Err(_) => return true,
             }
         }

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wants_is_settled_without_a_post() {
+    fn filtered_events_are_settled_without_a_post() {
         let mut courier = courier(10);
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
         courier.on_read(vec![
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_post_is_repeated_after_growing_pauses_and_becomes_a_letter_at_last() {
+    fn failed_post_is_retried_with_backoff_and_then_dead_lettered() {
         let mut courier = courier(1);
         courier.next(at(0));
         courier.on_read(vec![event(5, Lifecycle::Started), event(6, Lifecycle::Completed)]);
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_while_a_read_is_under_way_is_not_forgotten() {
+    fn feed_growth_during_a_read_is_not_missed() {
         let mut courier = courier(1);
         assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
         courier.on_grown(Growth::Events);
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_is_posted_again_where_somebody_wants_it() {
+    fn dead_letter_is_resent_on_request() {
         let mut courier = courier(1);
         courier.next(at(0));
         courier.on_read(Vec::new());
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_have_their_turn_while_events_keep_coming_and_refusals_share_an_acknowledgement() {
+    fn new_events_do_not_starve_dead_letters_and_refusals_share_an_acknowledgement() {
         let (mut courier, mut letters, mut acknowledgements) = (courier(1), Vec::new(), 0);
         let letter = |number| DeadLetter {
             event: event(number, Lifecycle::Started),

@@ -1,4 +1,4 @@
-//! Starts, lists and stops faults. A fault is checked and audited before any node hears of it.
+//! Starts, lists and stops faults. A fault is checked and audited before any node receives it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -25,7 +25,7 @@ pub(super) struct Plan {
     pub(super) effects: BTreeMap<NodeId, FaultEffect>,
     /// The nodes whose votes the fault takes away.
     pub(super) impaired: BTreeSet<NodeId>,
-    /// What it affects, for people.
+    /// A human-readable description of the target.
     pub(super) target: String,
 }
 

@@ -19,45 +19,45 @@ pub use self::search::{count, search};
 use crate::node::Hub;
 use crate::partition::messages::Unavailable;
 
-/// Bytes of an item's numbers and times, at most.
+/// Upper bound on the size of an item's numbers and timestamps.
 const FIXED_BYTES: usize = 128;
-/// Bytes around a tag's name and text in a message, at most.
+/// Upper bound on the encoding overhead of one tag.
 const TAG_BYTES: usize = 12;
-/// Schedules that a partition is asked for at a time: it sends them all, and each may have an input of 64 KiB.
+/// Schedules per query. The partition returns all of them, and each may have a 64 KiB input.
 const SCHEDULES_AT_ONCE: usize = 48;
 
-/// How much a list says of each instance.
+/// The level of detail for each listed instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// No texts but its tags. The others take a read for each instance.
+    /// Tags but no payloads. The other levels need one read per instance.
     Bare,
-    /// Its custom status and its failure too.
+    /// Adds the custom status and failure details.
     Status,
-    /// And its input and output.
+    /// Also adds the input and output.
     Values,
 }
 
-/// Whether a page of entities has their states.
+/// Whether a page of entities includes their states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum States {
-    /// Only how large they are.
+    /// Only the state sizes.
     Left,
-    /// All of them.
+    /// The full states.
     Shown,
 }
 
-/// What a list of instances is to have.
+/// The parameters of an instance listing.
 #[derive(Debug, Clone)]
 pub struct Instances {
-    /// Those of these partitions, which are in order.
+    /// The partitions to read, in ascending order.
     pub partitions: Vec<PartitionId>,
-    /// What the partitions look for.
+    /// The filter that each partition applies.
     pub filter: InstancesFilter,
-    /// How much of each.
+    /// The fields to include.
     pub detail: Detail,
 }
 
-/// At most `size` instances from a place on. One that stops passing the filter meanwhile is left out.
+/// Up to `size` instances from a cursor. An instance that stops matching meanwhile is omitted.
 pub async fn instances(
     hub: &Hub,
     wanted: Instances,
@@ -79,7 +79,7 @@ pub async fn instances(
     hub.bulk().run(read).await?
 }
 
-/// At most `size` entities from a place on. One that goes meanwhile is shown as it was.
+/// Up to `size` entities from a cursor. An entity that is deleted meanwhile is returned as first read.
 pub async fn entities(
     hub: &Hub,
     filter: &EntitiesFilter,
@@ -100,7 +100,7 @@ pub async fn entities(
     hub.bulk().run(read).await?
 }
 
-/// At most `size` locked entities from a place on.
+/// Up to `size` locked entities from a cursor.
 pub async fn locks(hub: &Hub, from: Place<EntityId>, size: usize) -> Result<Page<LockedEntity>, Unavailable> {
     let read = Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
         Ok(Part::up_to(limit, hub.locks(partition, after, limit).await?))
@@ -108,7 +108,7 @@ pub async fn locks(hub: &Hub, from: Place<EntityId>, size: usize) -> Result<Page
     hub.bulk().run(read).await?
 }
 
-/// At most `size` schedules from a place on.
+/// Up to `size` schedules from a cursor.
 pub async fn schedules(
     hub: &Hub,
     from: Place<String>,
@@ -122,7 +122,7 @@ pub async fn schedules(
     hub.bulk().run(read).await?
 }
 
-/// At most `size` letters of a subscription from a place on.
+/// Up to `size` dead letters of a subscription from a cursor.
 pub async fn letters(
     hub: &Hub,
     subscription: &str,

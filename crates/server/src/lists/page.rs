@@ -10,32 +10,32 @@ use futures_util::stream::FuturesOrdered;
 
 use crate::partition::messages::Unavailable;
 
-/// Bytes on a page of more than one item: the SDKs' clients take messages of 4 MiB.
+/// Size limit of a page with several items. SDK clients accept messages of up to 4 MiB.
 pub(super) const BYTES_MAX: usize = 3 << 20;
-/// Reads for one page that do not come to a partition's end.
+/// Maximum reads per page, not counting those that reach a partition's end.
 pub(super) const READS_MAX: usize = 64;
-/// Partitions that are asked together once one has not filled the page: each may be regions away.
+/// Partitions queried concurrently if the first does not fill the page. Each may be in a distant region.
 const PARTITIONS_TOGETHER: usize = 8;
-/// Items that are read again together, at most.
+/// Maximum items reread concurrently.
 const ITEMS_TOGETHER: usize = 32;
-/// Bytes that they are meant to have.
+/// Target total size of the items reread concurrently.
 const BYTES_TOGETHER: usize = 1 << 20;
 
-/// What there is a list of.
+/// An element of a paged list.
 pub trait Item {
-    /// What orders the items of one partition.
+    /// The sort key within a partition.
     type Key;
     fn key(&self) -> Self::Key;
-    /// What it counts for on a page.
+    /// The size that counts towards the page limit.
     fn bytes(&self) -> usize;
 }
 
-/// Where a list goes on. The default is its beginning.
+/// A list cursor. The default is the start of the list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place<Key> {
-    /// In which partition.
+    /// The partition in which to continue.
     pub partition: PartitionId,
-    /// The last item that is done with; `None`: the partition from its beginning.
+    /// The last key processed; `None` starts at the partition's beginning.
     pub after: Option<Key>,
 }
 
@@ -51,34 +51,34 @@ impl<Key> Default for Place<Key> {
     }
 }
 
-/// One answer of one partition.
+/// The result of one query to one partition.
 pub(super) struct Part<T: Item> {
     pub(super) items: Vec<T>,
-    /// After what it has more; `None`: it is read to its end.
+    /// The key to continue after; `None` at the partition's end.
     pub(super) next: Option<T::Key>,
 }
 
 impl<T: Item> Part<T> {
-    /// Of a question that is answered with `limit` items for as long as there are so many.
+    /// For a query that returns fewer than `limit` items only at the partition's end.
     pub(super) fn up_to(limit: usize, items: Vec<T>) -> Self {
         Self { next: items.last().filter(|_| items.len() >= limit).map(T::key), items }
     }
 }
 
-/// Some items of a list. There may be fewer than were asked for, even none, although more follow.
+/// A page of a list. It may be short, or even empty, although more items follow.
 #[derive(Debug)]
 pub struct Page<T, Key = <T as Item>::Key> {
-    /// Each with its partition.
+    /// The items, each with its partition.
     pub items: Vec<(PartitionId, T)>,
-    /// `None`: there are no more.
+    /// The cursor of the next page; `None` at the end of the list.
     pub next: Option<Place<Key>>,
     size: usize,
     bytes: usize,
 }
 
 impl<T: Item> Page<T> {
-    /// At most `size` items of `partitions`, which are in order. `ask` is given a place, and how many are wanted there.
-    /// The error of a partition counts only where the page reaches it.
+    /// Reads up to `size` items from `partitions`, which must be sorted. `ask` receives a cursor and a limit. A
+    /// partition's error is returned only if the page reaches that partition.
     pub(super) async fn read<Asked: Future<Output = Result<Part<T>, Unavailable>>>(
         partitions: impl IntoIterator<Item = PartitionId>,
         from: Place<T::Key>,
@@ -89,7 +89,7 @@ impl<T: Item> Page<T> {
         let partitions: Vec<_> = partitions.into_iter().filter(|it| *it >= from.partition).collect();
         let mut left = partitions.as_slice();
         let Some(&first) = left.first() else { return Ok(page) };
-        // One question for each of the first of `left`. All are polled: one that stood still could hold up the others.
+        // One query per partition in a prefix of `left`. All are polled, as an unpolled one could block the others.
         let mut asked = FuturesOrdered::new();
         asked.push_back(ask(if first == from.partition { from } else { Place::start_of(first) }, page.size));
         let mut reads = 0;
@@ -116,8 +116,8 @@ impl<T: Item> Page<T> {
         Ok(page)
     }
 
-    /// With what `ask` makes of each item, as far as there is room; `None` leaves one out. That may have ten bytes or
-    /// ten million: at first one is asked for, and more together for as long as they are short.
+    /// Replaces each item with the result of `ask` until the page is full; `None` omits the item. A result may have ten
+    /// bytes or ten million, so concurrency starts at one and grows while results are small.
     pub(super) async fn read_again<Asked: Future<Output = Result<Option<T>, Unavailable>>>(
         self,
         ask: impl Fn(T) -> Asked,
@@ -137,7 +137,7 @@ impl<T: Item> Page<T> {
         Ok(page)
     }
 
-    /// `false`: there is no room, so the next page begins with it. The first one always has room.
+    /// Returns `false` if the item does not fit, so that it starts the next page. The first item always fits.
     fn add(&mut self, partition: PartitionId, item: T) -> bool {
         self.bytes += item.bytes();
         let is_full = self.items.len() == self.size || self.bytes > BYTES_MAX;

@@ -1,4 +1,4 @@
-//! Pages of partitions that are a round trip of a second away.
+//! Tests of paging over partitions with a one-second round trip.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::page::{BYTES_MAX, Item, Page, Part, Place, READS_MAX};
 use crate::partition::messages::Unavailable;
 
-/// Rows that a partition looks at for one question.
+/// Rows that a partition scans per query.
 const ROWS_MAX: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -32,7 +32,7 @@ impl Item for Row {
     }
 }
 
-/// The bytes of each row of each partition; rows of none do not pass the filter.
+/// Row sizes by partition. Rows of size zero do not match the filter.
 #[derive(Default)]
 struct Far {
     partitions: Vec<Vec<usize>>,
@@ -69,7 +69,7 @@ impl Far {
         Page::read(self.ids(), from, size, |place, limit| self.ask(place, limit)).await
     }
 
-    /// Page after page, each read again to what `grown` says.
+    /// Reads all pages, rereading each item through `grown`.
     async fn all(&self, size: usize) -> Vec<(PartitionId, Row)> {
         let (mut all, mut next) = (Vec::new(), Some(Place::default()));
         while let Some(from) = next {
@@ -85,7 +85,7 @@ impl Far {
     }
 }
 
-/// Some have gone since they were listed.
+/// Treats some rows as deleted since they were listed.
 fn grown(row: Row) -> Option<Row> {
     (!row.bytes.is_multiple_of(3)).then_some(Row { bytes: 2 * row.bytes, ..row })
 }
@@ -95,7 +95,7 @@ async fn after_a_round_trip<T>(answer: T) -> Result<T, Unavailable> {
     Ok(answer)
 }
 
-/// How many items there are on a page, if it comes within so many round trips.
+/// The number of items on a page, if it completes within the given number of round trips.
 async fn within(
     round_trips: u64,
     read: impl Future<Output = Result<Page<Row>, Unavailable>>,
@@ -118,7 +118,7 @@ async fn the_pages_have_each_item_once_and_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_that_have_little_are_asked_together() {
+async fn sparse_partitions_are_queried_concurrently() {
     for (partitions, round_trips) in [(8, 2), (32, 5)] {
         let far = Far::of(vec![vec![1]; partitions]);
         assert_eq!(within(round_trips, far.page(Place::default(), 100)).await, Some(partitions));
@@ -127,7 +127,7 @@ async fn partitions_that_have_little_are_asked_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_that_has_much_is_the_only_one_that_is_asked() {
+async fn partition_that_fills_the_page_is_the_only_one_queried() {
     for (bytes, shown, reads) in [(1, ROWS_MAX, 1), (0, 0, READS_MAX)] {
         let far = Far::of(vec![vec![bytes; 10_000]; 8]);
         let page = far.page(Place::default(), ROWS_MAX).await.expect("all are up");
@@ -143,7 +143,7 @@ async fn a_partition_that_is_down_fails_only_the_page_that_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_place_in_a_partition_that_is_passed_over_hides_nothing_of_the_next() {
+async fn cursor_in_a_skipped_partition_hides_no_item_of_the_next() {
     let (far, from) = (Far::of(vec![vec![1; 5]; 2]), Place { partition: PartitionId(0), after: Some(3) });
     let read = Page::read(vec![PartitionId(1)], from, 100, |place, limit| far.ask(place, limit));
     assert_eq!(within(1, read).await, Some(5));

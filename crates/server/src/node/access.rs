@@ -7,12 +7,12 @@ use super::{HubError, Node};
 use crate::observe::codes::{self, Code};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
 
-/// First edition with two-person approval.
+/// First cluster version with two-person approval.
 const APPROVALS_SINCE: u32 = 2;
 /// Character limit of an audit event field, at up to four bytes each.
 const TEXT_CHARS_MAX: usize = 1_000;
 
-/// A command with the name of who gives it, so that the audit log has it.
+/// Attaches the caller's name to a command, so that it is audited.
 pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
     catalog::Command::Audited(Box::new(Audited { by: by.to_owned(), command: Some(command), request: None }))
 }
@@ -31,7 +31,7 @@ pub fn deed(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
     RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail) }
 }
 
-/// What speaks against a change of the catalog, whatever it is about.
+/// The error code of a refusal that can apply to any catalog change.
 pub fn barred(refusal: Refusal) -> &'static Code {
     match refusal {
         Refusal::NodesOlder => &codes::NODES_OLDER,
@@ -39,13 +39,13 @@ pub fn barred(refusal: Refusal) -> &'static Code {
         Refusal::Locked => &codes::CLUSTER_LOCKED,
         Refusal::NeedsApproval => &codes::APPROVAL_MISSING,
         Refusal::ApprovedBySelf => &codes::APPROVAL_IMPOSSIBLE,
-        // It was made from what is not so any more.
+        // The command was based on outdated state.
         _ => &codes::PLAN_OUTDATED,
     }
 }
 
 impl Node {
-    /// Everybody who may come in.
+    /// Reads all credentials from the catalog.
     pub async fn credentials(&self) -> Result<Vec<CredentialView>, Unavailable> {
         match self.ask_catalog(Query::Credentials).await? {
             QueryResult::Credentials(credentials) => Ok(credentials),
@@ -72,8 +72,8 @@ impl Node {
         }
     }
 
-    /// Writes down what is about to be done outside the catalog, or what came of it. What cannot be written
-    /// down is not to be done.
+    /// Audits the intent or outcome of an operation outside the catalog. An operation that cannot be audited must not
+    /// run.
     pub async fn note_deed(&self, by: &str, deed: RecordAuditEvent) -> Result<(), HubError> {
         match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(deed))).await? {
             catalog::Reply::Noted => Ok(()),
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_too_long_to_be_written_down() {
+    fn overlong_fields_can_still_be_audited() {
         let RecordAuditEvent { verb, on, detail } = deed("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);

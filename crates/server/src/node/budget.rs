@@ -21,12 +21,12 @@ use crate::peers::gateway::Gateway;
 
 /// Free space is checked once per this many commands without large payloads.
 const LOOKED_AT_EVERY: u32 = 64;
-/// What is left for checkpoints when new work is refused, as a multiple of what one may hold. Each change is
-/// written twice, and another checkpoint gathers meanwhile.
+/// Disk space reserved for checkpoints, as a multiple of the checkpoint size. Each change is written twice, and the
+/// next checkpoint accumulates meanwhile.
 const CHECKPOINTS_LEFT: u64 = 4;
 
 impl Node {
-    /// Whether the tables lack more than this node's own leaders would let them: other nodes' disks are faster.
+    /// Whether checkpoints lag more than local leaders would allow, because other nodes' disks are faster.
     pub(super) fn tables_lag(&self) -> bool {
         self.changes.held() / self.config.storage.checkpoint_bytes > 2 * self.backpressure.leaders_at
     }
@@ -41,7 +41,7 @@ impl Node {
         self.measure_leases();
         self.metrics.backups.measure(self.now());
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // Gauges go by name, which another hub may have by now.
+        // Gauges are labelled by hub name, which another hub may have reused.
         closed
             .values()
             .filter(|hub| self.open_hub_named(&hub.name).is_none())
@@ -50,22 +50,22 @@ impl Node {
     }
 }
 
-/// The disk, as far as new work may fill it.
+/// Admits new work while the disk has enough free space.
 #[derive(Debug)]
 pub struct DiskRoom {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// New work is refused where less is free.
+    /// New work is refused below this many free bytes.
     bytes_min: u64,
     gateway: Arc<Gateway>,
     asked: AtomicU32,
     is_short: AtomicBool,
-    /// Says so to those who look at the node.
+    /// Exports `is_short` as a metric.
     told: Gauge,
 }
 
 impl DiskRoom {
-    /// Of the disk with this directory.
+    /// Monitors the disk that holds the given directory.
     pub fn new(
         (disk, dir): (Arc<dyn Disk>, PathBuf),
         storage: &config::Storage,
@@ -78,7 +78,7 @@ impl DiskRoom {
         Self { disk, dir, bytes_min, gateway, asked, is_short, told }
     }
 
-    /// Whether a command may go to its partition.
+    /// Whether to admit a command.
     pub fn takes(&self, command: &Command, has_large_texts: bool) -> bool {
         if !brings_work(command) {
             return true;
@@ -87,7 +87,7 @@ impl DiskRoom {
         !(is_due || has_large_texts || self.is_short.load(Ordering::Relaxed)) || self.look()
     }
 
-    /// Refuses a new task hub where new work would be.
+    /// Refuses a new task hub while new work is refused.
     pub(super) fn for_a_hub(&self) -> Result<(), Unavailable> {
         if self.look() { Ok(()) } else { Err(Unavailable::DiskFull) }
     }

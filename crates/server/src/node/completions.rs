@@ -112,7 +112,7 @@ impl Hub {
         }
     }
 
-    /// A turn was answered without a token: it goes to another worker.
+    /// Reassigns a turn to another worker because its result had no token.
     pub fn unnamed(&self, instance: &InstanceId) {
         let route = self.member(instance.partition(self.partitions())).map(|member| &member.route);
         if !route.is_ok_and(|route| route.gives_back_unnamed(instance)) {

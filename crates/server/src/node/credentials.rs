@@ -31,7 +31,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 const DOUBT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a caller with unknown credentials waits for that refresh.
 const DOUBT_MAX: Duration = Duration::from_secs(1);
-/// Bytes of a secret's hash by which a credential is found, before the whole hash is compared.
+/// Length of the hash prefix used for lookup. The full hash is compared afterwards.
 const PLACE_BYTES: usize = 8;
 
 /// Why authentication failed.
@@ -188,7 +188,7 @@ impl Access {
                     tokio::time::sleep(DOUBT_PAUSE).await;
                     doubts.changed().await
                 };
-                // Either way it is asked again.
+                // Either event triggers a refresh.
                 tokio::select! {
                     biased;
                     _moved = tokio::time::timeout(ASK_EVERY, moved.changed()) => {}
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_late_answer_does_not_bring_a_revoked_credential_back() {
+    async fn late_refresh_does_not_restore_a_revoked_credential() {
         let ann = CredentialView {
             app: String::new(),
             name: "ann".to_owned(),
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_has_the_names_that_are_written_in_it() {
+    fn certificate_matches_only_its_literal_names() {
         let names = ["*.corp.example", "shop.example", "10.0.0.1"].map(str::to_owned);
         let made = rcgen::generate_simple_self_signed(names).expect("a certificate");
         let certificate = EndEntityCert::try_from(made.cert.der()).expect("it can be read");

@@ -21,7 +21,7 @@ use crate::partition::evidence;
 use crate::partition::panics::{self, Panic};
 
 const SERVICE: u32 = 110;
-/// The first edition whose nodes answer node calls.
+/// The first cluster version that supports node calls.
 pub(super) const NODE_CALLS_SINCE: u32 = 5;
 
 /// The `damage` of a paused replica.

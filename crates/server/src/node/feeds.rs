@@ -9,7 +9,7 @@ use crate::partition::messages::{Query, QueryResult, Unavailable};
 use crate::webhook::envelope::Origin;
 
 impl Hub {
-    /// How far a partition's feed is.
+    /// The position and subscriptions of a partition's feed.
     pub async fn feed(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
         match self.question(partition, Query::Feed).await? {
             QueryResult::Feed(standing) => Ok(standing),
@@ -51,7 +51,7 @@ impl Hub {
         self.links.feeds.get(index).map(watch::Sender::subscribe)
     }
 
-    /// Where events of a partition come from.
+    /// The source that a partition's events name.
     pub fn event_origin(&self, partition: PartitionId, lineage: u64) -> Origin {
         Origin { hub: self.name.clone(), hub_id: self.id.0, partition: partition.0, lineage }
     }

@@ -57,13 +57,13 @@ pub struct Hub {
     pub(super) disk_room: Arc<DiskRoom>,
     /// Set if the hub is volatile.
     pub(super) memory: Option<Arc<VolatileStorage>>,
-    /// Bytes that are left of [`FILTERS_BYTES_MAX`].
+    /// The remaining bytes of [`FILTERS_BYTES_MAX`].
     pub(super) filters_room: Arc<Semaphore>,
     /// The hub's own id reuse policy, with the version of the limits that it came from.
     pub(super) id_reuse: std::sync::Mutex<(u64, engine::catalog::IdReuse)>,
 }
 
-/// Of the filters of all workers of a hub at one node: enough for 10,000 that name 100 functions each.
+/// Memory for worker filters, per hub and node: enough for 10,000 workers with 100 functions each.
 pub(super) const FILTERS_BYTES_MAX: usize = 128 << 20;
 
 /// A write whose outcome is unknown if this guard is dropped, including by the caller's deadline.
@@ -82,7 +82,7 @@ impl Drop for Open<'_> {
 }
 
 impl Hub {
-    /// Its number in the catalog.
+    /// The hub's id in the catalog.
     pub fn id(&self) -> HubId {
         self.id
     }
@@ -92,7 +92,7 @@ impl Hub {
         &self.served
     }
 
-    /// Its name.
+    /// The hub's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -153,12 +153,12 @@ impl Hub {
         }
     }
 
-    /// Which site owns it, as the catalog last said to this node; `None`: it has not said.
+    /// The app lease as last read from the catalog; `None` before the first read.
     pub fn lease(&self) -> watch::Receiver<Option<Lease>> {
         self.links.lease.subscribe()
     }
 
-    /// The catalog says who owns it.
+    /// Applies the app lease that was read from the catalog.
     pub(super) fn owned_by(&self, lease: &Lease) {
         self.dispatch().allow(&lease.policy);
         self.links.lease.send_if_modified(|known| {
@@ -177,7 +177,7 @@ impl Hub {
         });
     }
 
-    /// Workers of other apps that this node sent away.
+    /// Workers of other apps that this node rejected.
     pub fn strangers(&self) -> &OtherAppWorkers {
         &self.links.strangers
     }
@@ -192,7 +192,7 @@ impl Hub {
         Arc::clone(&self.filters_room).try_acquire_many_owned(bytes).ok()
     }
 
-    /// Who gets which work item.
+    /// Assigns work items to workers.
     pub fn dispatch(&self) -> &Dispatch {
         &self.links.dispatch
     }
@@ -202,8 +202,8 @@ impl Hub {
         self.gateway.is_removed()
     }
 
-    /// Asks the instance's partition; answers once the outcome is committed, or the command is queued where
-    /// the caller has a [`QueueRequest`].
+    /// Sends a command to the instance's partition. Returns once it is committed, or queued if the caller has a
+    /// [`QueueRequest`].
     pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
         if let Some(addition) = Addition::of(&command) {
             Box::pin(self.check_deliverable(instance, addition)).await?;
@@ -221,7 +221,7 @@ impl Hub {
         told
     }
 
-    /// Asks the instance's partition; answers once the outcome is committed.
+    /// Sends a command to the instance's partition and waits for the commit, without queueing.
     pub(crate) async fn ask_now(
         &self,
         instance: &InstanceId,
@@ -233,8 +233,7 @@ impl Hub {
         Ok(reply)
     }
 
-    /// Asks one partition, whose log is given the command's large payloads first; answers once the
-    /// outcome is committed.
+    /// Sends a command to a partition, uploading its large payloads first, and waits for the commit.
     pub async fn ask_partition(
         &self,
         partition: PartitionId,
@@ -261,7 +260,7 @@ impl Hub {
             return Err(Unavailable::DiskFull);
         }
         if !payloads.is_empty() {
-            // In a box: most commands have no large payloads.
+            // Boxed, because most commands have no large payloads.
             return Box::pin(hold::briefly(member.uploads.ask(
                 member,
                 &self.admission,
@@ -343,7 +342,7 @@ impl Hub {
         }
     }
 
-    /// A page of an instance's history beyond its first `after` events; `None`: no such instance.
+    /// A page of an instance's history, skipping the first `after` events. `None` if the instance does not exist.
     pub async fn history(
         &self,
         instance: &InstanceId,
@@ -357,7 +356,7 @@ impl Hub {
         }
     }
 
-    /// A page of an instance's children, beyond that of a step. Nodes of an edition before 4 cannot be asked.
+    /// A page of an instance's children, after the child of a given step. Requires cluster version 4.
     pub(crate) async fn children(
         &self,
         instance: &InstanceId,
@@ -385,7 +384,7 @@ impl Hub {
         }
     }
 
-    /// Instances by status in one partition.
+    /// Instance counts by status in one partition.
     pub async fn counts(&self, partition: PartitionId) -> Result<Counts, Unavailable> {
         match self.question(partition, Query::Counts).await? {
             QueryResult::Counts(counts) => Ok(counts),
@@ -417,7 +416,7 @@ impl Hub {
             |partition: &PartitionId| self.member(*partition).is_ok_and(|member| member.local().is_some());
         let (here, missing): (Vec<_>, Vec<_>) = all.clone().partition(is_here);
         if here.is_empty() {
-            // The first that is asked says so.
+            // The first query will report that there is no local replica.
             return all.collect();
         }
         looking.lacks(missing);
@@ -440,27 +439,27 @@ impl Hub {
         }
     }
 
-    /// Connects a worker: its items come from wherever they are, until it drops them.
+    /// Connects a worker. It receives work items from any node until the returned stream is dropped.
     pub fn connect(&self, worker: Worker) -> Items {
         self.gateway.connect(&self.served, worker)
     }
 
-    /// Those who wait on instances.
+    /// The callers that are waiting on instances.
     pub fn watchers(&self) -> &Watchers {
         &self.links.watchers
     }
 
-    /// The way to a partition; `None`: there is no such partition.
+    /// The route to a partition's leader; `None` if the partition does not exist.
     pub fn route(&self, partition: PartitionId) -> Option<Route> {
         self.member(partition).ok().map(|member| member.route.clone())
     }
 
-    /// Bounds the calls that ask its partitions many things.
+    /// Limits the calls that send many requests to the partitions.
     pub fn bulk(&self) -> &Bulk {
         &self.bulk
     }
 
-    /// Bounds those who wait inside.
+    /// Limits the hub's pending requests.
     pub fn admission(&self) -> &Admission {
         &self.admission
     }

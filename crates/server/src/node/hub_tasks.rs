@@ -16,11 +16,11 @@ use super::{Hub, HubError, Node};
 use crate::partition::maintenance::Signals;
 use crate::peers::route::Route;
 
-/// Before what has ended or failed is tried again.
+/// The delay before a finished or failed task is restarted.
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// Runs `task` while this node leads a partition: it is begun with each leadership and dropped with its
-/// end. Returns when it does.
+/// Starts `task` whenever this node gains a partition's leadership, and drops it when leadership ends. Returns when the
+/// task completes.
 async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
     loop {
         route.until_here(true).await;
@@ -33,7 +33,7 @@ async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnM
     }
 }
 
-/// [`while_led_here`] for each open partition of a hub for which `task_of` has a task. Returns when all of them have.
+/// Runs [`while_led_here`] for each open partition that `task_of` has a task for, until all tasks complete.
 pub(crate) async fn for_each_leadership<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
 where
     F: FnMut() -> T + Send + 'static,
@@ -75,8 +75,8 @@ async fn while_thawed<T: Future<Output = ()>>(
     }
 }
 
-/// Runs `task` for each open hub until `stop`. One that ends, as where none of its partitions is open, is begun again
-/// after a pause; the task of a hub that is closed is aborted.
+/// Runs `task` for each open hub until `stop`. A task that ends, for example because no partition is open, restarts
+/// after a pause. Closing a hub aborts its task.
 pub(crate) async fn for_each_open_hub<T>(
     node: &Node,
     stop: impl Future<Output = ()>,
@@ -149,19 +149,19 @@ pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>
 }
 
 impl Node {
-    /// Waits for all who have asked the catalog before now: they would undo what is opened or closed after a change.
+    /// Waits for hub syncs that have already read the catalog. They would undo a later opening or closing of a hub.
     pub(super) async fn after_older_looks(&self) {
         drop(self.looking_at_hubs.write().await);
     }
 
-    /// Changes a hub of which others here may have read. What is done about it afterwards stays done.
+    /// Changes an existing hub, then waits for older hub syncs so that they cannot undo the caller's next step.
     pub(super) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
         let reply = self.change_catalog(name, command).await?;
         self.after_older_looks().await;
         Ok(reply)
     }
 
-    /// Drops, closes and opens hubs as the catalog has them. One that does not open keeps no other from it.
+    /// Drops, closes and opens hubs to match the catalog. A hub that fails to open does not block the others.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
         let _looking = self.looking_at_hubs.read().await;
         let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);

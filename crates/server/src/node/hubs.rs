@@ -53,13 +53,13 @@ pub struct FirstLease {
     pub follow_workers: Option<bool>,
 }
 
-/// Why there is no such hub, or why it was not changed.
+/// Why a hub lookup or change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
     /// Never created, or removed permanently.
     #[error("task hub {0:?} does not exist")]
     NotFound(String),
-    /// Deleted, and still there to be brought back.
+    /// The hub is deleted, but can be undeleted.
     #[error("task hub {0:?} is deleted; it can be undeleted until it is removed")]
     Deleted(String),
     /// Another cluster owns it, at this address.
@@ -68,22 +68,22 @@ pub enum HubError {
     /// It is linked, and this node cannot read its ownership record.
     #[error("cannot confirm in the backup store that this cluster owns task hub {0:?}; nothing was changed")]
     Unconfirmed(String),
-    /// Exists already.
+    /// A hub with this name already exists.
     #[error("task hub {0:?} already exists")]
     Exists(String),
-    /// Not deleted, but should be.
+    /// The operation requires a deleted hub.
     #[error("task hub {0:?} is not deleted; delete it before removing it permanently")]
     NotDeleted(String),
-    /// Not a name.
+    /// The hub name is invalid.
     #[error("invalid task hub name {0:?}: use 1 to 64 letters, digits, '-' or '_', beginning with a letter")]
     InvalidName(String),
-    /// A number of partitions that is not 1 to 1,024.
+    /// The partition count is outside the range 1 to 1,024.
     #[error("invalid partition count {0}: must be 1 to 1,024")]
     InvalidPartitions(u32),
-    /// Its replicas cannot be where they were to be.
+    /// The catalog refused the planned placement.
     #[error("the replicas of task hub {0:?} cannot be placed: {1}")]
     NotPlaced(String, catalog::Refusal),
-    /// There are no nodes for its replicas.
+    /// Too few nodes are eligible for its replicas.
     #[error("task hub {0:?} cannot be placed: {1}")]
     Unplaceable(String, NotPlaced),
     /// This node could not open a file for each of its replicas.
@@ -92,25 +92,25 @@ pub enum HubError {
     /// This node's memory for volatile hubs could not hold the empty tables.
     #[error("this node would hold {0} volatile replicas, but its storage.volatile_bytes_max allows {1}")]
     VolatileMemory(u64, u64),
-    /// It has nothing to do with the hub.
+    /// The catalog refused the change for a reason unrelated to the hub.
     #[error("{0}")]
     Barred(catalog::Refusal),
-    /// The catalog or a partition does not answer.
+    /// The catalog or a partition is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// A partition does not open.
+    /// A partition failed to open.
     #[error("open task hub: {0}: {1}")]
     Open(String, Halt),
 }
 
 impl HubError {
-    /// Whether a partition does not open only because the disk has no space for its file.
+    /// Whether a partition failed to open only for lack of disk space.
     pub fn lacks_room(&self) -> bool {
         matches!(self, Self::Open(_, Halt::Tables(storage::Error::Full { .. })))
     }
 }
 
-/// The same where it is met after the catalog was changed: "nothing was changed" would be wrong.
+/// Adapts an error that follows a committed catalog change, where "nothing was changed" would be wrong.
 fn after_change(error: HubError) -> HubError {
     if let HubError::Open(_, why) = &error {
         tracing::error!(code = code_of(why), %error, "failed to open a task hub");
@@ -128,7 +128,7 @@ impl Node {
         match self.open_hub_named(name) {
             Some(hub) if hub.gate().is_open() => Ok(hub),
             Some(hub) => Box::pin(check_owned(hub)).await,
-            // In a box: a call of an open hub does not carry the making of one around.
+            // Boxed, so that hub creation does not enlarge the future of every call.
             None => Box::pin(async { check_owned(self.open_or_create_hub(name).await?).await }).await,
         }
     }
@@ -143,7 +143,7 @@ impl Node {
                 {
                     return Err(HubError::NotFound(name.to_owned()));
                 }
-                // Each refusal would be a line of the audit log, and who uses a hub asks again and again.
+                // Check first: each refusal would add an audit event, and callers retry constantly.
                 if self.charter().await?.lock() == Lock::Locked {
                     return Err(HubError::Barred(catalog::Refusal::Locked));
                 }
@@ -158,8 +158,7 @@ impl Node {
         }
     }
 
-    /// A hub by name, if there is one. Only [`HUB_DEFAULT`] may come into being by this: it is there
-    /// wherever hubs are created on use.
+    /// Looks up an existing hub. Only [`HUB_DEFAULT`] may be created here, if hubs are created on use.
     pub async fn known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
         if let Some(hub) = self.open_hub_named(name) {
             return check_owned(hub).await;
@@ -214,12 +213,12 @@ impl Node {
         self.hubs.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Creates a hub as is usual, and opens it. `by`: who says so, for the audit log, here and below.
+    /// Creates and opens a hub with default options. Here and below, `by` is the caller's name for the audit log.
     pub async fn create_hub(&self, name: &str, divided: (u32, Mode), by: &str) -> Result<Arc<Hub>, HubError> {
         self.create_hub_with(name, divided, ReplicasWanted::default(), by).await
     }
 
-    /// What would create a hub whose partitions are where they survive what is wanted.
+    /// Builds the command that creates a hub, placed to meet its replication requirements.
     pub async fn new_hub(
         &self,
         name: &str,
@@ -260,7 +259,7 @@ impl Node {
         })
     }
 
-    /// Creates a hub whose partitions are where they survive what is wanted, and opens it.
+    /// Creates and opens a hub, placed to meet its replication requirements.
     pub async fn create_hub_with(
         &self,
         name: &str,
@@ -279,7 +278,7 @@ impl Node {
         lease: FirstLease,
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
-        // Workers of some SDKs create their hub at each start: that it exists is no line of the audit log.
+        // Some SDKs create their hub at every worker start. Keep those refusals out of the audit log.
         match self.hubs().await?.into_iter().find(|hub| hub.name == name) {
             Some(hub) if hub.deleted.is_some() => return Err(HubError::Deleted(hub.name)),
             Some(hub) => return Err(HubError::Exists(hub.name)),
@@ -310,7 +309,7 @@ impl Node {
         opened.inspect_err(|_| self.hubs_in_doubt.notify_one()).map_err(after_change)
     }
 
-    /// Carries a plan out, and opens and closes the hubs that it is about.
+    /// Applies a plan, then opens and closes the affected hubs.
     pub async fn apply_plan(self: &Arc<Self>, plan: catalog::ApplyPlan) -> Result<catalog::Reply, HubError> {
         let node = Arc::clone(self);
         to_its_end(async move { node.carry_plan_out(plan).await }).await
@@ -332,8 +331,8 @@ impl Node {
         followed.map(|()| reply).map_err(after_change)
     }
 
-    /// The site that owns a new hub: this node's, or where that is a witness or its site is drained, one that has the
-    /// hub's rows.
+    /// The site that owns a new hub. It is this node's site or, if this node is a witness or its site is drained, a
+    /// site that stores the hub's rows.
     fn first_owner(&self, known: &[NodeView], placements: &[catalog::Placed], drained: &[String]) -> String {
         let holders = placements.iter().flat_map(|placed| &placed.nodes).map(|node| NodeId(*node));
         let mut nodes = std::iter::once(self.gateway().me()).chain(holders);
@@ -342,7 +341,7 @@ impl Node {
         owner.map_or_else(|| self.config.location.site.clone(), |node| node.site.clone())
     }
 
-    /// Deletes a hub: its work stops, its name answers "deleted", it can be brought back.
+    /// Soft-deletes a hub: its work stops and calls fail as "deleted", but it can be undeleted.
     pub async fn delete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<(), HubError> {
         let command = catalog::Command::DeleteHub(catalog::DeleteHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
@@ -359,7 +358,7 @@ impl Node {
         .await
     }
 
-    /// Brings a deleted hub back.
+    /// Undeletes a hub and opens it.
     pub async fn undelete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<Arc<Hub>, HubError> {
         let drained =
             self.sight_of_lease(name).await?.map(|sight| sight.drained_for_undelete()).unwrap_or_default();
@@ -383,7 +382,7 @@ impl Node {
         .await
     }
 
-    /// A hub is no more: nothing of it stays here.
+    /// Deletes all local state of a removed hub.
     pub(super) async fn drop_hub(&self, id: HubId) {
         let _changing = self.changing_hubs.lock().await;
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
@@ -408,13 +407,13 @@ impl Node {
         self.hub_changes.send_modify(|count| *count += 1);
     }
 
-    /// Groups that the WAL held and that are not opened, of such partitions.
+    /// The unopened groups recovered from the WAL whose partition matches `of`.
     pub(super) fn recovered_of(&self, of: impl Fn((HubId, PartitionId)) -> bool) -> Vec<GroupKey> {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         recovered.keys().filter(|key| of(place_of(**key))).copied().collect()
     }
 
-    /// Every hub of which there is something here.
+    /// Every hub that has state on this node.
     pub(super) fn hubs_here(&self) -> BTreeSet<HubId> {
         let open = self.open_hub_list().into_iter().map(|hub| hub.id);
         let closed: Vec<HubId> =
@@ -470,7 +469,7 @@ impl Node {
         })
     }
 
-    /// The catalog has changed because of this node: it and all others ask it again.
+    /// Notifies all nodes, including this one, to reread the catalog after a change made through this node.
     pub fn catalog_moved(&self) {
         self.hearing.catalog_moved();
         for node in self.hearing.connected() {
@@ -480,7 +479,7 @@ impl Node {
         }
     }
 
-    /// A partition of a hub that is here, or the catalog.
+    /// The handle of a local hub's partition, or of the catalog.
     pub(super) fn member_of(&self, hub: HubId, partition: PartitionId) -> Result<Member, Unavailable> {
         if hub == CATALOG {
             return Ok(self.catalog.clone());
@@ -488,20 +487,20 @@ impl Node {
         self.hub_here(hub).ok_or(Unavailable::NotLeading)?.member(partition).cloned()
     }
 
-    /// An open hub by its number.
+    /// Looks up an open hub by id.
     pub fn open_hub_of(&self, id: HubId) -> Option<Arc<Hub>> {
-        // The gateway has closed ones too, whose name another hub may have by now.
+        // The gateway also lists closed hubs, whose name may have been reused.
         self.open_hub_named(&self.gateway().hub(id)?.name).filter(|open| open.id == id)
     }
 
-    /// A hub of which there are replicas here, open or closed.
+    /// Looks up a hub on this node, open or closed.
     pub(crate) fn hub_here(&self, id: HubId) -> Option<Arc<Hub>> {
         self.open_hub_of(id)
             .or_else(|| self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned())
     }
 
-    /// A deleted hub is out of reach, but what is here of it takes part: its replicas move and are replaced as all
-    /// are, so that it can be brought back.
+    /// Closes a deleted hub to clients. Its replicas are still moved and replaced as usual, so that it can be
+    /// undeleted.
     pub(super) async fn keep_closed(&self, view: &HubView) {
         let _changing = self.changing_hubs.lock().await;
         if self.hub_here(view.id).is_none() {
@@ -513,7 +512,7 @@ impl Node {
 
     pub(super) async fn open_hubs(&self) -> Result<(), StartError> {
         let views = self.hubs().await.map_err(StartError::Catalog)?;
-        // A stop may have come between a hub's removal and that of its data.
+        // The node may have stopped after a hub was removed but before its data was deleted.
         let known: BTreeSet<HubId> = views.iter().map(|view| view.id).chain([CATALOG]).collect();
         self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));
         for view in views.iter().filter(|view| view.deleted.is_none()) {
@@ -554,7 +553,7 @@ impl Node {
             self.close_now(replaced.id);
         }
         if let Some(hub) = self.open_hub_named(&view.name) {
-            // One of the two is no more, and only the catalog knows which.
+            // If the ids differ, one of the hubs was removed, and only the catalog knows which.
             return if hub.id == view.id { Ok(hub) } else { Err(Unavailable::NotLeading.into()) };
         }
         // It may still be open under the name that it had before it was replaced.
@@ -567,8 +566,7 @@ impl Node {
             }
             None => self.made(view),
         };
-        // Those of a closed hub are open, unless there was no space for all of them when it was
-        // opened.
+        // A closed hub's replicas are already open, unless disk space ran out while they were opening.
         let opened = tokio::task::block_in_place(|| self.open_replicas(view, &hub));
         // The caller may leave before the partitions have leaders; the next one reuses what is
         // open.
@@ -582,7 +580,7 @@ impl Node {
         if !self.is_one_of_several() {
             let open = hub.partitions.iter().filter(|member| member.check().is_ok());
             let leads = open.map(|member| member.route.leads());
-            // One that has halted said why, and stops no other.
+            // A halted partition has already reported its error, and does not block the others.
             drop(futures_util::future::join_all(leads).await);
         }
         self.hubs.write().unwrap_or_else(PoisonError::into_inner).insert(hub.name.clone(), Arc::clone(&hub));
@@ -671,7 +669,7 @@ impl Node {
             id_reuse: (view.limits.version, view.limits.id_reuse()).into(),
             filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
-        // Before anything leads: others answer to that at once.
+        // Register before any partition leads, because peers react to a new leader immediately.
         self.gateway().serve_hub(served);
         hub
     }
@@ -702,13 +700,12 @@ pub(super) async fn to_its_end<T: Send + 'static>(work: impl Future<Output = T> 
         Ok(done) => done,
         Err(failed) => match failed.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The node's runtime ends, and this with it.
+            // The runtime is shutting down, and will drop this future.
             Err(_) => std::future::pending().await,
         },
     }
 }
 
-/// One for each partition.
 fn one_for_each<T: Default>(partitions: u32) -> Vec<T> {
     (0..partitions).map(|_| T::default()).collect()
 }

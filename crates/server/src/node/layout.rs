@@ -17,38 +17,38 @@ use crate::partition::messages::{Outcome, Query, QueryResult, Request, Unavailab
 
 /// Placement queries issued concurrently, because each waits for a possibly distant quorum.
 const HUBS_AT_ONCE: usize = 256;
-/// After so long they are asked for although the catalog stands where it stood: a node that was put back may have
-/// answered in its place.
+/// Placements are reread at this age even if the catalog's position is unchanged, because a node restored from an older
+/// copy may have served them.
 const PLACEMENTS_AGE_MAX: Duration = Duration::from_secs(60);
 /// How many times to check whether the nodes that a new hub needs are reachable.
 const LOOKS_FOR_NEW_NODES: u32 = 40;
 
-/// The placements of hubs as they were asked for last. They hold until the catalog applies an entry.
+/// Cached hub placements, valid until the catalog applies another entry.
 #[derive(Debug)]
 pub(super) struct LastAsked {
-    /// Where the catalog stood *before* they were asked for: a change meanwhile shows at the next look.
+    /// The catalog's position *before* the queries, so that the next read detects a concurrent change.
     position: (u64, u64),
-    /// By the node's own clock.
+    /// When they were read, by the local clock.
     at: Duration,
     hubs: Vec<HubView>,
     placements: Vec<PlacementView>,
-    /// Nodes that have said that their disk is full, and until when that holds.
+    /// Nodes that reported a full disk, each with its report's expiry time.
     full: Vec<(NodeId, Timestamp)>,
 }
 
-/// The partitions whose leaders are asked who votes.
+/// The groups whose leaders are queried for their voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VotersOf {
-    /// The catalog's.
+    /// Only the catalog.
     Catalog,
-    /// Those of the hub of this name.
+    /// The partitions of the named hub.
     Hub(String),
-    /// Every hub's, and the catalog's.
+    /// All partitions and the catalog.
     All,
 }
 
 impl Node {
-    /// The whole layout.
+    /// Reads the whole layout from the catalog.
     pub async fn layout(&self) -> Result<Layout, Unavailable> {
         self.layout_after(&mut None).await
     }
@@ -69,7 +69,7 @@ impl Node {
 
     /// The layout, for pollers: skips the per-hub queries while the catalog is unchanged.
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
-        // Together, so that the catalog's leader asks its followers once.
+        // Concurrently, so that the catalog leader needs only one quorum check.
         let ((charter, nodes), hubs, mut placements, position) = tokio::try_join!(
             biased; self.chartered(), self.hubs(), self.placements(CATALOG), self.catalog_position()
         )?;
@@ -98,7 +98,7 @@ impl Node {
         Ok(layout)
     }
 
-    /// The catalog's last applied entry, and the digest of its rows; `None`: its leader is older, and does not say.
+    /// The catalog's applied index and state digest. `None` if its leader is too old to report them.
     async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
         match self.ask_catalog(Query::Meta).await? {
             QueryResult::Meta(meta) => {
@@ -117,7 +117,7 @@ impl Node {
         Ok(placements)
     }
 
-    /// Who leads these partitions, as far as this node knows.
+    /// The known leaders of these partitions.
     fn leaders(&self, placements: &[PlacementView]) -> BTreeMap<(HubId, PartitionId), NodeId> {
         let leader = |placement: &PlacementView| {
             let group = (placement.hub, placement.partition);
@@ -144,12 +144,12 @@ impl Node {
         Layout { absent, leaders, ..layout }
     }
 
-    /// The whole layout, and who votes in some partitions, where their leaders say so in time.
+    /// Reads the whole layout, with the voters of the selected groups whose leaders respond in time.
     pub async fn layout_with_voters(&self, of: &VotersOf, within: Duration) -> Result<Layout, Unavailable> {
         Ok(self.with_voters(self.layout().await?, of, within).await)
     }
 
-    /// Adds to a layout who votes in some partitions, where their leaders say so in time.
+    /// Adds the voters of the selected groups whose leaders respond in time.
     pub async fn with_voters(&self, mut layout: Layout, of: &VotersOf, within: Duration) -> Layout {
         let hub = match of {
             VotersOf::Hub(name) => layout.hubs.iter().find(|view| view.name == *name).map(|view| view.id),
@@ -184,7 +184,7 @@ impl Node {
         hubs.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 
-    /// What holds for the whole cluster.
+    /// Reads the cluster settings.
     pub async fn charter(&self) -> Result<ClusterSettings, Unavailable> {
         Ok(self.chartered().await?.0)
     }
@@ -205,7 +205,7 @@ impl Node {
         }
     }
 
-    /// Where the replicas of a hub's partitions are to be; hub 0 is the catalog.
+    /// The desired replicas of a hub's partitions. Hub 0 is the catalog.
     pub async fn placements(&self, hub: HubId) -> Result<Vec<PlacementView>, Unavailable> {
         self.ask_placements(hub, None).await
     }
@@ -221,9 +221,9 @@ impl Node {
         }
     }
 
-    /// Changes what the catalog says: all of its commands pass here.
+    /// Proposes a catalog command. All catalog commands go through here.
     pub async fn change_layout(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
-        // Not into the log: an older node would pass over a field that it does not know, and do the rest.
+        // Keep it out of the log: an older node would ignore unknown fields and apply the rest.
         if !self.has_edition(catalog::since(&command)).await? {
             return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
         }
@@ -246,7 +246,7 @@ impl Node {
     fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
         let is_known = self.gateway().agreed().edition() >= catalog::REQUESTS_SINCE;
         let request = self.gateway().numbering().next().filter(|_| is_known);
-        // What a leader has decided of a lease is not pressed on the next one: it may have been the one who was cut off.
+        // Automatic lease decisions are not retried on the next leader: the old one may have been isolated.
         let is_asked_for = |audited: &catalog::Audited| {
             audited.by != BY || matches!(audited.command, Some(catalog::Command::CreateHub(_)))
         };
@@ -259,7 +259,7 @@ impl Node {
     }
 }
 
-/// The sites that no hub is to go to: a new one is kept from them too, and one that is brought back.
+/// The sites that are drained for every hub. New and undeleted hubs avoid them too.
 pub(super) fn drained(layout: &Layout, leases: &[catalog::Lease]) -> Vec<String> {
     // A deleted hub missed the change.
     let there: BTreeSet<u32> =
@@ -280,13 +280,13 @@ mod tests {
     use crate::testing::cluster::{Net, PATIENCE, about, open, start};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn the_placements_of_hubs_are_asked_for_again_only_when_the_catalog_has_changed() {
+    async fn placements_are_reread_only_after_a_catalog_change() {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         member.has_voters(1).await;
         let (hub, mut last) = (member.hub().await.id(), None::<LastAsked>);
         let stands_still = async {
-            // What is taken out of the last answer is missed unless it is asked for again.
+            // A placement removed from the cache stays missing unless it is reread.
             loop {
                 let layout = member.node.layout_after(&mut last).await.expect("an answer");
                 if layout.placements.len() <= 1 {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_new_hub_waits_a_moment_for_nodes_that_have_just_joined_and_names_those_that_stay_silent() {
+    async fn new_hub_waits_briefly_for_joining_nodes_and_names_unresponsive_ones() {
         let (net, wanted) = (Net::new(), ReplicasWanted::default());
         let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         first.node.known().wait_for(|layout| !layout.nodes.is_empty()).await.expect("it is registered");
@@ -327,11 +327,11 @@ mod tests {
         );
 
         let second = open(&net, (2, "none"), &platform::fault::SimDisk::new(2)).await;
-        // It looks only while it is polled, so its patience does not run out on a machine that is busy.
+        // The future checks only when polled, so it cannot time out on a busy machine.
         let mut waiting = Box::pin(placed());
         for _ in 0..3 {
             assert!(waiting.as_mut().now_or_never().is_none(), "it waits");
-            // Answered after the first look of the other.
+            // Completes after the waiting future's first read.
             first.node.layout().await.expect("an answer");
         }
         net.join(NodeId(2), Arc::clone(second.gateway()));

@@ -7,12 +7,12 @@ use engine::partition::view::LockedEntity;
 use super::Hub;
 use crate::partition::messages::Unavailable;
 
-/// Locks that a partition is asked for at a time: it does nothing else while it reads them.
+/// Locks per query. The partition is blocked while it reads them.
 const LOCKS_AT_ONCE: usize = 1_000;
 
 impl Hub {
-    /// The locked entities, in order of partition and id: of each partition the first thousand, and those that are
-    /// read before it is `late`.
+    /// The locked entities, by partition and id: each partition's first thousand, plus those read before `late`
+    /// completes.
     pub async fn locks_until<Late: Future<Output = ()>>(
         &self,
         late: fn() -> Late,
@@ -45,7 +45,7 @@ impl Hub {
         Ok(locks)
     }
 
-    /// Whether the execution of a section is over. Executions are never reused, so it stays so.
+    /// Whether a critical section's execution has ended. This is permanent, since executions are never reused.
     pub async fn is_orphaned(&self, section: &Section) -> Result<bool, Unavailable> {
         let Ok(holder) = InstanceId::parse(&section.instance) else { return Ok(false) };
         let found = self.instance(&holder, false).await?;

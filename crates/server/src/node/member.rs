@@ -12,36 +12,36 @@ use crate::peers::route::Route;
 /// A cloneable handle that reaches a partition's leader, local or remote.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
-    /// The way to it.
+    /// The route to the leader.
     pub(super) route: Route,
-    /// How large payloads get there.
+    /// Uploads large payloads to the partition.
     pub(super) uploads: Arc<uploads::Uploads>,
-    /// Where the replica on this node is reached, if there is one.
+    /// The address of the local replica, if any.
     local: Arc<Mutex<Option<Address>>>,
 }
 
 impl Member {
-    /// Without a replica here, for now.
+    /// Creates a handle without a local replica.
     pub(super) fn new(route: Route, room: uploads::UploadBudget) -> Self {
         Self { route, uploads: Arc::new(uploads::Uploads::new(room)), local: Arc::default() }
     }
 
-    /// There is a replica here.
+    /// Attaches the local replica.
     pub(super) fn opened(&self, address: Address) {
         *self.local.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 
-    /// Whether it can be asked.
+    /// Fails if the partition cannot take requests.
     pub(super) fn check(&self) -> Result<&Self, Unavailable> {
         self.route.check().map(|()| self)
     }
 
-    /// Where the replica here is reached.
+    /// The address of the local replica, if any.
     pub(super) fn local(&self) -> Option<Address> {
         self.local.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes the replica from its runner, if there is one.
+    /// Removes the local replica, if any, from its runner.
     pub(super) async fn release(&self) {
         let address = self.local.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(address) = address else { return };

@@ -78,7 +78,7 @@ use crate::partition::runner::handle::RunnerHandle;
 use crate::peers::gateway::Gateway;
 use crate::transport::links::FrameHandler;
 
-/// Requests that may wait inside one hub or the catalog.
+/// Maximum pending requests per hub, and for the catalog.
 const ADMITTED_MAX: usize = 65_536;
 
 /// A running node, with its storage, threads, catalog and open hubs.
@@ -92,37 +92,37 @@ pub struct Node {
     log: SharedLog,
     stores: Mailbox<StoreJob>,
     copies: Mailbox<SnapshotJob>,
-    /// Which node this is, its replicas, and what is said to them.
+    /// This node's identity and its connection to its peers.
     place: Place,
     seats: ReplicaRegistry,
     hearing: Arc<PeerHandler>,
-    /// What the catalog said last; empty on a node without others.
+    /// The last layout read from the catalog; empty on a standalone node.
     known: watch::Sender<Arc<Layout>>,
     /// The hosted services as last read from the catalog.
     pub(crate) known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     slots: AtomicU64,
-    /// Memory of all partitions together: for rows, and for changes that are not in the tables yet.
+    /// Memory budgets shared by all partitions: for cached rows, and for changes that await a checkpoint.
     working_set: Budget,
     changes: Budget,
     unarchived: Budget,
     backpressure: Backpressure,
     disk_room: Arc<DiskRoom>,
     volatile: Arc<VolatileStorage>,
-    /// Memory of large payloads on their way to partitions.
+    /// The memory budget for payload uploads in flight.
     uploads: uploads::UploadBudget,
     queued: Arc<Queued>,
     pub(crate) faults: faults::InjectedFaults,
-    /// What the WAL held of groups that are not opened yet.
+    /// The logs recovered from the WAL for groups that are not open yet.
     recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
     catalog: Member,
     catalog_admission: Admission,
     hubs: RwLock<BTreeMap<String, Arc<Hub>>>,
-    /// Deleted while the node runs: out of reach, but their partitions are up.
+    /// Hubs deleted at run time. They are closed to clients, but their partitions still run.
     closed_hubs: Mutex<BTreeMap<HubId, Arc<Hub>>>,
     /// Held while a hub is being created, opened or removed.
     changing_hubs: tokio::sync::Mutex<()>,
-    /// Read from before the catalog is asked for hubs until they are opened and closed as it has answered.
+    /// Read-locked from before the catalog's hub list is read until the hubs have been synced to it.
     looking_at_hubs: tokio::sync::RwLock<()>,
     hold_cursor: tokio::sync::Mutex<cluster::HoldCursor>,
     ready: watch::Sender<bool>,
@@ -139,7 +139,7 @@ impl Node {
     /// them lead, so that queries work.
     ///
     /// # Panics
-    /// On a runtime of one thread: tasks of a node wait for its disk, and others have to go on meanwhile.
+    /// On a single-threaded runtime, because some tasks block on the disk while others must keep running.
     pub async fn start(
         config: Config,
         platform: Platform,
@@ -171,7 +171,7 @@ impl Node {
         self.gateway().links().are_some()
     }
 
-    /// What the catalog said last of nodes, hubs and replicas; empty on a node without others.
+    /// The last layout read from the catalog; empty on a standalone node.
     pub fn known(&self) -> watch::Receiver<Arc<Layout>> {
         self.known.subscribe()
     }
@@ -197,12 +197,12 @@ impl Node {
         &self.config
     }
 
-    /// The outside world it runs in.
+    /// The node's disk, clock and source of randomness.
     pub fn platform(&self) -> &Platform {
         &self.platform
     }
 
-    /// What it does for other nodes, and they for it.
+    /// Routes calls to and from other nodes.
     pub fn gateway(&self) -> &Arc<Gateway> {
         &self.place.gateway
     }
@@ -212,7 +212,7 @@ impl Node {
         &self.queued
     }
 
-    /// Its counters.
+    /// The node's metrics.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.metrics
     }

@@ -30,34 +30,34 @@ use crate::partition::replica::ReplicaHandle;
 use crate::partition::serving::Serving;
 use crate::peers::route::Lead;
 
-/// This part of the node's cache is for pages of tables; the rest is for rows.
+/// The page cache gets one part in this many of the node's cache. The rest caches rows.
 pub(super) const PAGES_PART: usize = 4;
-/// What a table file has at least: the way to a row, and what a transaction writes.
+/// Minimum page cache per table file: enough for the path to a row and a transaction's writes.
 const PAGES_MIN: usize = 128 << 10;
-/// Where steps do not wait for the log, their records wait so long for the last one: a short orchestration ends within
-/// it. Elsewhere it is less, since a worker that does one thing at a time waits that long for each result to be taken.
+/// How long records wait to share a sync in speculative mode: enough for a short orchestration to finish. Conservative
+/// mode waits less, because a sequential worker would pay this delay for each result.
 const RIDE_ALONG_SPECULATIVE: Duration = Duration::from_millis(5);
-/// Bytes of entries that are held in memory for replicas that are behind, for each group.
+/// Bytes of log entries retained in memory for lagging replicas, per group.
 const BEHIND_BYTES_MAX: u64 = 16 << 20;
-// The catalog gives the numbers, and the group has to know a witness by it.
+// The catalog assigns replica ids, and the Raft group recognises witnesses by them.
 const _: () = assert!(engine::catalog::WITNESSES_FROM == ReplicaId::WITNESSES_FROM);
-/// The node that a cluster begins with.
+/// The node that founds a cluster.
 const FIRST_NODE: NodeId = NodeId(1);
 
 impl Node {
-    /// The catalog, and its replica where this node has one.
+    /// Creates the catalog's handle, and opens its local replica if there is one.
     pub(super) fn open_catalog(&self) -> Result<Member, StartError> {
         let route = self.gateway().route((CATALOG, PartitionId(0)));
         let member = Member::new(route, self.uploads.clone());
         let has_catalog = !self.recovered_of(|(hub, _)| hub == CATALOG).is_empty();
         if let Some(seated) = self.catalog_seat() {
-            // A new catalog knows none of them, and what the catalog does not know is removed.
+            // A new catalog would know none of the stored hubs, so they would be deleted.
             if !has_catalog && !self.hubs_here().is_empty() {
                 return Err(StartError::IdentityGone);
             }
             match self.open_partition(CATALOG, Machine::Catalog, &seated, (None, Mode::Conservative)) {
                 Ok(address) => member.opened(address),
-                // Other nodes have it too, and will replace this one.
+                // Other nodes have catalog replicas, and will replace this one.
                 Err(why) if why.is_damage() && self.is_one_of_several() => {
                     stays_closed(CATALOG, PartitionId(0), &why)
                 }
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Those of a hub on a single node that are not open yet.
+    /// Opens a hub's unopened replicas on a standalone node.
     pub(super) fn open_replicas(&self, view: &HubView, hub: &Hub) -> Result<(), HubError> {
         let here = hub.partitions.iter().filter(|_| !self.is_one_of_several());
         for (id, member) in (0..view.partitions).map(PartitionId).zip(here) {
@@ -108,7 +108,7 @@ impl Node {
                 continue;
             }
             let failed = |why| HubError::Open(format!("partition {id} of {:?}", view.name), why);
-            // A new one would take the space that is kept for those that work.
+            // A new replica would use the disk space reserved for running ones.
             if !self.disk_room.look() && self.recovered_of(|group| group == (view.id, id)).is_empty() {
                 let path =
                     self.tables_path(group_key((view.id, id), view.lineage(), ReplicaSpec::first().replica));
@@ -118,7 +118,7 @@ impl Node {
             let links = Some(Arc::clone(&hub.links));
             match self.open_partition(view.id, machine, &ReplicaSpec::first(), (links, view.mode)) {
                 Ok(opened) => member.opened(opened),
-                // The others of this node have all that is theirs, and go on.
+                // The node's other partitions are unaffected and keep running.
                 Err(why) if why.is_damage() => {
                     stays_closed(view.id, id, &why);
                     member.route.halted_here(&why);
@@ -129,9 +129,9 @@ impl Node {
         Ok(())
     }
 
-    /// Opens this node's replica of a partition and hands it to a runner. One that does not open
-    /// stays closed until the next start: what the WAL held of it is given away once, and without
-    /// it the replica would begin as if it had never promised anything.
+    /// Opens this node's replica of a partition and hands it to a runner. After a failure it stays closed until the
+    /// node restarts: its recovered log is handed out only once, and without it the replica would forget its votes and
+    /// acknowledged entries.
     pub(super) fn open_partition(
         &self,
         hub: HubId,
@@ -152,7 +152,7 @@ impl Node {
         self.check_lineage(key)?;
         self.try_open(key, machine, seated, with).inspect_err(|halt| {
             if halt.is_shortage() {
-                // Nothing is wrong with it, and the next who asks tries again.
+                // The replica is intact, so the next caller retries.
                 return;
             }
             let why = if halt.is_damage() { Broken::Damaged } else { Broken::Failed };
@@ -169,7 +169,7 @@ impl Node {
         (links, mode): (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let (hub, partition) = place_of(key);
-        // Others may place more here than this node would have agreed to. With all of them open it could not be reached.
+        // Other nodes may place too many replicas here. Opening them all would leave no descriptors for connections.
         let (held, descriptors) = (self.seats.count() as u64, platform::real::descriptors_max());
         if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
             let why = format!(
@@ -203,7 +203,7 @@ impl Node {
         let seat = Arc::new(seat);
         seat.holds(&core.tables());
         seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
-        // The catalog no longer says so of one that is to go, and it may be in the way of another.
+        // The catalog no longer lists an outgoing replica's node, although it may block a new replica there.
         seat.learn(key.replica, self.gateway().me());
         let address = self.next_address();
         self.seats.put(Arc::clone(&seat), address.clone());
@@ -235,8 +235,8 @@ impl Node {
         partitions as usize - placements.iter().filter(is_elsewhere).count()
     }
 
-    /// Whether this node can open its replicas of these too, now and at each start. Half of its descriptors are left to
-    /// the log and to connections.
+    /// Checks that this node can also open its replicas of these partitions, now and at every start. Half of its file
+    /// descriptors are reserved for the WAL and connections.
     pub(super) fn has_descriptors_for(&self, partitions: u32, placements: &[Placed]) -> Result<(), HubError> {
         let new = self.replicas_here(partitions, placements);
         let (held, most) = ((self.seats.count() + new) as u64, platform::real::descriptors_max() / 2);
@@ -248,8 +248,8 @@ impl Node {
         self.config.node.data_dir.join("tables").join(tables_file(key))
     }
 
-    /// Bytes of pages for one partition's tables: a file cannot give them back later, so they are
-    /// divided by those that are open or being opened with it.
+    /// The page cache size of one partition. A file's cache cannot shrink later, so the budget is divided among the
+    /// partitions that are open or opening with it.
     fn pages_of(&self, machine: Machine) -> usize {
         let opening = match machine {
             Machine::Partition { of, .. } => usize::try_from(of).unwrap_or(usize::MAX),
@@ -260,8 +260,8 @@ impl Node {
         (all / open.saturating_add(opening)).max(PAGES_MIN)
     }
 
-    /// How a group is set up. Elections are drawn differently on each replica; entries for members that
-    /// are behind are held up to a limit, after which they get a copy of the rows. A witness has none.
+    /// A replica's Raft configuration. Each replica draws different election timeouts. Entries are retained for lagging
+    /// members up to a limit, beyond which they get a snapshot. A witness cannot send one, so it has its own limit.
     fn group_config(&self, key: GroupKey, seated: &ReplicaSpec) -> replication::Config {
         let mut config = replication::Config::new(key, seated.voters.clone());
         config.may_have_company = seated.may_have_company;
@@ -302,7 +302,7 @@ impl Node {
         }
         let compacted =
             founding.unwrap_or_else(|| recovered().get(&key).map_or(0, |log| Group::compacted(log).index));
-        // The memory of an open file goes when the file rests; that of its replica stays.
+        // Allocate separately: an idle file frees its memory, whereas the replica's stays in use.
         let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
         let config = self.group_config(key, seated);
@@ -360,12 +360,12 @@ pub(super) fn group_key(
     }
 }
 
-/// What an operator looks up where a replica does not open.
+/// The error code for a replica that failed to open.
 pub(super) fn code_of(why: &Halt) -> &'static str {
     why.storage().map_or(codes::PARTITION_HALTED.id, storage::Error::code)
 }
 
-/// Says why a replica is not there.
+/// Logs why a replica stays closed.
 pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
     let until = if why.is_shortage() { "resources are available" } else { "the next start" };
     tracing::error!(
@@ -377,7 +377,7 @@ pub(super) fn stays_closed(hub: HubId, partition: PartitionId, why: &Halt) {
     );
 }
 
-/// How the table file of a group's replica is called.
+/// The name of a replica's table file.
 pub(crate) fn tables_file(key: GroupKey) -> String {
     let (hub, partition) = place_of(key);
     tables_name(hub, partition, Lineage(key.lineage))

@@ -49,7 +49,7 @@ impl Hub {
         }
     }
 
-    /// Who holds a singleton.
+    /// The holder of a singleton.
     pub async fn singleton(&self, id: &InstanceId) -> Result<Option<Singleton>, Unavailable> {
         let question = Query::Singleton { name: id.as_str().to_owned() };
         match self.question(id.partition(self.partitions()), question).await? {
@@ -58,7 +58,7 @@ impl Hub {
         }
     }
 
-    /// Which schedules of a partition have changed while it is led here.
+    /// Tracks schedule changes in a locally led partition.
     pub(crate) fn schedule_moves(&self, partition: PartitionId) -> Option<&ScheduleMoves> {
         self.links.schedule_moves(partition)
     }

@@ -1,4 +1,4 @@
-//! Searches one partition of a hub, whatever the edition of its leader.
+//! Searches one partition of a hub, whatever cluster version its leader supports.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::search::{Matches, SEARCH_SINCE, Search};

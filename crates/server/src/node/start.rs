@@ -18,7 +18,7 @@ use crate::partition::core::Halt;
 use crate::partition::messages::Unavailable;
 use crate::transport::edition::Agreed;
 
-/// The outside world of a node.
+/// A node's interface to the operating system.
 #[derive(Debug, Clone)]
 pub struct Platform {
     /// The file system, real or simulated.
@@ -27,13 +27,12 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Random bytes.
     pub entropy: Arc<dyn Entropy>,
-    /// Called by a thread that has had nothing to do for a moment: memory that it has freed goes back
-    /// to the system.
+    /// Returns the calling thread's freed memory to the system. Called after a short idle period.
     pub calm: fn(),
 }
 
 impl Platform {
-    /// The machine this runs on. Memory is the allocator's business unless `calm` is set.
+    /// The real machine. Releasing memory is left to the allocator unless `calm` is set.
     pub fn real() -> Self {
         Self {
             disk: Arc::new(platform::real::RealDisk),
@@ -44,7 +43,7 @@ impl Platform {
     }
 }
 
-/// Opens the WAL, unless the directory is of a later edition: opening writes to it.
+/// Opens the WAL, after checking that it is not of a later cluster version, because opening writes to it.
 pub(super) fn open_log(
     platform: &Platform,
     data_dir: &Path,
@@ -59,7 +58,7 @@ pub(super) fn open_log(
     Ok(opened)
 }
 
-/// Tables are made after the log, so with them and without it, it was lost: a new one would only be in its way.
+/// Fails if tables exist without a WAL. The WAL is created first, so it was lost; a new one would hinder restoring it.
 pub fn check_log_is_there(disk: &dyn Disk, data_dir: &Path) -> Result<(), storage::Error> {
     let (path, tables) = (data_dir.join("log"), data_dir.join("tables"));
     if disk.exists(&path).unwrap_or(true) || !disk.list(&tables).is_ok_and(|files| !files.is_empty()) {
@@ -68,8 +67,8 @@ pub fn check_log_is_there(disk: &dyn Disk, data_dir: &Path) -> Result<(), storag
     Err(storage::Error::Missing { path, why: "table files exist, so a WAL is expected".to_owned() })
 }
 
-/// Earlier versions let every account of the machine look into these folders. The data directory itself may hold what
-/// others are to find there.
+/// Restricts subdirectories that earlier releases left readable by all users. The data directory itself may hold files
+/// that other users need.
 pub(super) fn close_to_others(disk: &dyn Disk, data_dir: &Path) {
     for dir in ["log", "tables"].map(|own| data_dir.join(own)) {
         // A new node has no tables yet.
@@ -100,8 +99,8 @@ pub fn meet_damage(log: &mut Wal, found: &mut Recovered, has_others: bool) -> Re
     Ok(())
 }
 
-/// Takes out the damaged groups that have a successor here. Damage has hidden their end, and the table file is the
-/// successor's. That may be damaged itself: it would not have begun unless the one before it had left the group.
+/// Removes corrupt groups that have a local successor: corruption hid their destruction, and the table file is the
+/// successor's. A corrupt successor counts too, since it is created only after its predecessor has left the group.
 pub fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
     let is_replaced = |old: &GroupKey| {
         let mut here = found.groups.keys().chain(found.quarantined.keys());
@@ -118,21 +117,21 @@ pub fn take_replaced(found: &mut Recovered) -> Vec<GroupKey> {
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory or the WAL.
+    /// The data directory or the WAL is unusable.
     #[error(transparent)]
     Storage(#[from] storage::Error),
-    /// Acknowledged records of a group are damaged.
+    /// Acknowledged records of a group are corrupt.
     #[error(
         "the WAL is corrupt: {} at {}: {}; records of {group} may be lost; nothing was changed",
         damage.file.display(), damage.offset, damage.why
     )]
     Damaged {
-        /// Whose records.
+        /// The affected group.
         group: String,
         /// The location of the corruption.
         damage: storage::Damage,
     },
-    /// A task hub of the catalog does not open.
+    /// A task hub in the catalog failed to open.
     #[error(transparent)]
     Hub(#[from] HubError),
     /// A partition could not be opened.
@@ -145,15 +144,15 @@ pub enum StartError {
         /// Why the replica halted.
         halt: Halt,
     },
-    /// The system did not give a thread or a directory.
+    /// The operating system failed to provide a thread or a directory.
     #[error("{what}: {error}")]
     System {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// What the system said.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// The WAL is that of a cluster's node, and nothing says of which.
+    /// The WAL belongs to a cluster node whose identity is missing.
     #[error(
         "the WAL holds replicas of a cluster, but `cluster/identity.json` is missing or belongs to another \
          node; nothing was changed"
@@ -165,7 +164,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// What an operator looks up.
+    /// The stable error code.
     pub fn code(&self) -> &'static Code {
         let halted = |halt: &Halt| halt.storage().map_or(&codes::PARTITION_HALTED, of_storage);
         match self {
@@ -179,7 +178,7 @@ impl StartError {
     }
 }
 
-/// What an operator looks up for an error of the system. Only files in `cluster` are found damaged in this way.
+/// The code for an I/O error. Only files in `cluster` report corruption this way.
 pub(crate) fn code_of_system(error: &std::io::Error) -> &'static Code {
     match error.kind() {
         std::io::ErrorKind::InvalidData => &codes::IDENTITY_UNUSABLE,
@@ -196,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_did_not_open_has_the_code_of_its_file() {
+    fn open_failure_has_the_error_code_of_its_file() {
         let missing = || {
             Halt::Tables(storage::Error::Missing { path: "/d/tables/a.redb".into(), why: "gone".to_owned() })
         };

@@ -19,7 +19,7 @@ use crate::partition::jobs::StoreJob;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::messages::Event;
 
-/// After once to twice this without use a file gives back its memory.
+/// An idle file releases its memory after one to two of these intervals.
 const REST_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until told to stop.
@@ -81,7 +81,7 @@ fn rests(tables: &Tables, is_short: bool) -> bool {
     rested.is_ok()
 }
 
-/// Rows of a batch and their bytes.
+/// A batch's row count and size in bytes.
 fn size(batch: &Batch) -> (u64, u64) {
     let row = |(key, value): &(bytes::Bytes, Option<bytes::Bytes>)| {
         key.len() + value.as_ref().map_or(0, bytes::Bytes::len)

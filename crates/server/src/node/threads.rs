@@ -60,8 +60,8 @@ impl Node {
         Address::new(self.runners[runner].clone(), slot)
     }
 
-    /// As many as were asked for; else one for every two cores, since logging, tables and the
-    /// network have threads of their own.
+    /// The configured number of runners, or one per two cores, since the WAL, tables and network have their own
+    /// threads.
     pub fn runner_count(&self) -> usize {
         match self.config.runner.threads {
             0 => std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)).min(8),
@@ -70,13 +70,13 @@ impl Node {
     }
 }
 
-/// Without one of them nothing goes on, though the node would still say that it is ready. So a panic ends the process.
+/// Spawns an essential thread. A panic ends the process, which would otherwise stall while reporting itself ready.
 pub(super) fn begin(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name(name.to_owned()).stack_size(2 << 20).spawn(|| or_abort(work))
 }
 
-/// Does something on a thread that ends with it, or here if none is to be had. The allocator has pages for each thread,
-/// so what this allocates does not lie between what the caller does, and its pages go back whole when it is freed.
+/// Runs `work` on a temporary thread, or inline if none can be spawned. The allocator keeps pages per thread, so these
+/// allocations do not interleave with the caller's, and freeing them releases whole pages.
 pub(super) fn apart<T: Send>(work: impl Fn() -> T + Sync) -> T {
     std::thread::scope(|scope| match std::thread::Builder::new().spawn_scoped(scope, &work) {
         Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),

@@ -24,8 +24,8 @@ const AT_ONCE: usize = 4;
 /// Upload attempts before the caller is asked to retry.
 const TRIES: u32 = 3;
 
-/// What a short text counts as. Texts go as many at once as would fill a part: a commit for each of hundreds would outlast
-/// the keeping of the first.
+/// The minimum accounted size of a payload. Short payloads are pipelined up to the size of one part: with a commit for
+/// each of hundreds, the first would expire.
 const SHORT_BYTES: usize = 2 << 10;
 
 /// Maximum pending upload bytes per node. Further callers are asked to retry.
@@ -67,7 +67,7 @@ impl Uploads {
         self.apart
     }
 
-    /// Brings the texts and asks; answers once the outcome is committed.
+    /// Uploads the payloads, sends the command and waits for its commit.
     pub(super) async fn ask(
         &self,
         member: &Member,
@@ -80,7 +80,7 @@ impl Uploads {
         let place = tokio::time::timeout_at(hold::until(), self.places.acquire());
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
         for attempt in 0..TRIES {
-            // The way may be so slow that the first was forgotten before the last had come.
+            // Extend the expiry: on a slow link the first part may have expired before the last arrived.
             let apart = Apart { keep: self.apart.keep * 4_u32.pow(attempt), ..self.apart };
             let mut last = None;
             let (mut whole, mut told) = (true, 0);
@@ -99,7 +99,7 @@ impl Uploads {
             if !whole {
                 continue;
             }
-            // Its fate is the command's: a command whose texts are not here is refused.
+            // No need to wait for the last part: a command with missing payloads is refused.
             last.into_iter().for_each(|part| member.route.tell(request(part.into())));
             match reply(member.route.ask(admission, request(command.clone()), answered).await)? {
                 Reply::Refused(Refusal::PayloadMissing) => {}
@@ -121,7 +121,7 @@ fn reply(outcome: Result<Outcome, Unavailable>) -> Result<Reply, Unavailable> {
     }
 }
 
-/// Brings a part. False: what comes before it is not there any more.
+/// Uploads a part. Returns `false` if the partition has dropped the preceding parts.
 async fn store(member: &Member, admission: &Admission, part: StorePayload) -> Result<bool, Unavailable> {
     match reply(member.route.ask(admission, request(part.into()), None).await) {
         Ok(Reply::Refused(_)) => Ok(false),
@@ -139,7 +139,7 @@ mod tests {
     use engine::partition::command::RaiseEvent;
 
     #[test]
-    fn a_node_takes_no_more_large_texts_than_it_has_room_for() {
+    fn uploads_are_limited_by_the_nodes_memory_budget() {
         let room = UploadBudget(Arc::new(Semaphore::new(300)));
         let input = Some("x".repeat(200 * KIB));
         let mut command = Command::RaiseEvent(RaiseEvent { input, ..RaiseEvent::default() });

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_counted_and_keeps_no_other_code_from_being_written() {
+    fn suppressed_warnings_are_counted_and_other_codes_are_unaffected() {
         let (mut floods, now) = (Floods::default(), 10 * WINDOW);
         let written: Vec<u64> = (0..3_000).filter_map(|_| floods.admit("OL-3006", now)).collect();
         assert_eq!(written, [vec![0; 512], vec![511, 1_023]].concat());

@@ -287,7 +287,7 @@ impl Visit for Fields {
     }
 }
 
-/// An error and what led to it, in one line.
+/// Formats an error and its causes on one line.
 pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_line_has_time_level_code_and_the_fields_around_it() {
+    fn json_line_has_time_level_code_and_span_fields() {
         let line = captured(Style::Json, || {
             let _outer = tracing::info_span!("hub", hub = "orders", partition = 3_u64).entered();
             tracing::warn!(code = codes::PORT_SKIPPED.id, partition = 4_u64, "port taken");
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_fills_the_log_with_long_texts_or_with_many_lines() {
+    fn long_fields_are_truncated_and_repeated_warnings_suppressed() {
         let name = "ä".repeat(2 * FIELD_CHARS_MAX);
         let lines = captured(Style::Json, || {
             (0..600).for_each(|_| tracing::info!(code = codes::NO_WORKER.id, name, "nobody has it"));
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_people_has_no_escape_a_caller_chose() {
+    fn human_format_escapes_caller_supplied_control_characters() {
         let line = captured(Style::Plain, || {
             tracing::info!(instance = "a\x1b[2Jb", name = "two words", "started {}", "x\ny");
         });
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_level_is_refused_rather_than_nothing_written() {
+    fn misspelt_level_is_rejected_instead_of_suppressing_all_logs() {
         assert!(["info", "WARN", "info,server::peers=debug"].into_iter().all(|text| filter(text).is_some()));
         assert!(["warning", "info,verbose", "server=loud"].into_iter().all(|text| filter(text).is_none()));
     }

@@ -24,7 +24,7 @@ const SLOW_FOR_LOOKS: u32 = 12 * LOOKS;
 pub struct Pulse(Arc<AtomicU64>);
 
 impl Pulse {
-    /// Does a step. Steps are not nested.
+    /// Runs a step. Steps must not be nested.
     pub fn step<T>(&self, step: impl FnOnce() -> T) -> T {
         self.0.fetch_add(1, Ordering::Relaxed);
         let outcome = step();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_step_that_does_not_get_on_has_stalled_and_only_until_it_does() {
+    fn step_counts_as_stalled_only_while_it_makes_no_progress() {
         let pulse = Pulse::default();
         let mut watched = pulse.watched();
         assert!((0..3 * LOOKS).all(|_| !watched.look()), "it has nothing to do");

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pipe_that_nobody_reads_stops_nobody_and_each_line_is_written_or_counted() {
+    fn unread_pipe_blocks_no_caller_and_each_line_is_written_or_counted() {
         const LINES: u64 = 3 * LINES_MAX as u64;
         let (reader, writer) = io::pipe().unwrap();
         let relay = Relay::to(writer).unwrap();

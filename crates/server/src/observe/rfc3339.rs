@@ -1,6 +1,4 @@
-//! Times as text, RFC 3339 in UTC: how log lines and the HTTP API write and read them.
-//!
-//! Not here: clocks, and the calendar itself (`jiff`).
+//! Formats and parses RFC 3339 timestamps in UTC, for logs and the HTTP API.
 
 use std::time::Duration;
 
@@ -37,7 +35,7 @@ pub fn parse(text: &str) -> Option<(i64, i32)> {
 }
 
 fn split(time: jiff::Timestamp) -> Option<(i64, i32)> {
-    // The API's times are whole seconds and nanoseconds counted upwards, also before 1970.
+    // API timestamps have non-negative nanoseconds, even before 1970.
     let nanos = time.as_nanosecond();
     let seconds = i64::try_from(nanos.div_euclid(1_000_000_000)).ok()?;
     Some((seconds, i32::try_from(nanos.rem_euclid(1_000_000_000)).ok()?))
@@ -67,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_times_of_other_languages_are_later_than_all_others() {
+    fn maximum_timestamps_of_other_languages_sort_last() {
         let earlier = parse("9999-12-30T21:00:00Z").unwrap();
         for never in ["9999-12-31T23:59:59.9999999Z", "9999-12-31T23:59:59-08:00"] {
             assert!(parse(never).unwrap() > earlier, "{never}");

@@ -33,7 +33,7 @@ use crate::partition::evidence;
 use crate::peers::Refusal;
 use crate::peers::identity::files::NodeRecord;
 
-/// What one survivor holds and has heard. It contains the catalog's secrets, but no orchestration data.
+/// One survivor's replicas and caches. It contains the catalog's secrets, but no orchestration data.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Report {
     /// The cluster's id.

@@ -60,7 +60,7 @@ pub struct Summary {
     pub groups: Vec<GroupOutcome>,
     /// The hubs that are expected to need `recovery decide`.
     pub decisions: Vec<String>,
-    /// What the survivors have heard beyond the chosen catalog replica.
+    /// What the survivors' caches add to the chosen catalog replica.
     pub merged: Vec<String>,
     /// Consequences to review.
     pub warnings: Vec<String>,

@@ -11,13 +11,13 @@ use super::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
 use super::runner::handle::RunnerHandle;
 use crate::dispatch::Grant;
 
-/// More mail than a runner that works ever has.
+/// A mailbox length that a healthy runner never reaches.
 const FLOOD: usize = 1 << 18;
 
 /// The outcomes of a batch of commands, in its order.
 pub type Outcomes = Vec<Result<Outcome, Unavailable>>;
 
-/// Where one partition is reached.
+/// A handle for sending messages to one local replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     tray: RunnerHandle,
@@ -27,14 +27,14 @@ pub struct Address {
 /// A message in a runner's mailbox.
 #[derive(Debug)]
 pub enum Delivery {
-    /// For the core of one slot.
+    /// An event for one slot's core.
     Event {
         /// The partition's runner slot.
         slot: u64,
         /// The event for the core.
         event: Event,
     },
-    /// A command whose author waits.
+    /// A command whose caller awaits the reply.
     Ask {
         /// The partition's runner slot.
         slot: u64,
@@ -84,11 +84,11 @@ pub enum Delivery {
         /// The partition.
         resident: Box<(Partition, EffectExecutor)>,
     },
-    /// Stop running a partition; told its last checkpoint's outcome by the store thread, if any.
+    /// Stops running a partition. The checkpoint thread reports the outcome of its last checkpoint, if any.
     Release {
         /// Its slot.
         slot: u64,
-        /// Told when nothing of it is left.
+        /// Notified once the partition is fully released.
         done: oneshot::Sender<()>,
     },
     /// End the thread.
@@ -102,7 +102,7 @@ pub enum Delivery {
     },
 }
 
-/// Mail for one slot that keeps its order where it has to wait.
+/// A class of one slot's messages that stay in order while queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MailFlow {
     /// Commands, a leader's entries, and work to be handed out.
@@ -112,12 +112,12 @@ pub(super) enum MailFlow {
 }
 
 impl Delivery {
-    /// How many single messages it stands for.
+    /// The number of individual messages that this represents.
     pub(super) fn weight(&self) -> usize {
         if let Self::AskAll { requests, .. } = self { requests.len() } else { 1 }
     }
 
-    /// `None`: it waits for nothing, as votes, heartbeats and the fence of a new owner.
+    /// `None` for messages that are never queued, such as votes, heartbeats and a new owner's fence.
     pub(super) fn flow(&self) -> Option<MailFlow> {
         match self {
             Self::Ask { slot, request, .. } => request.raises().is_none().then_some(MailFlow::Work(*slot)),
@@ -133,7 +133,7 @@ impl Delivery {
     }
 }
 
-/// Someone who waits outside.
+/// A caller that awaits a reply.
 #[derive(Debug)]
 pub struct Waiting<T> {
     to: To<T>,
@@ -154,7 +154,7 @@ pub trait Tells<T>: Send + std::fmt::Debug {
 }
 
 impl<T> Waiting<T> {
-    /// A place to wait, and its other end.
+    /// Creates a waiter for a local caller, and the receiver of its reply.
     pub fn new(admitted: Admitted) -> (Self, oneshot::Receiver<Result<T, Unavailable>>) {
         let (answer, receiver) = oneshot::channel();
         (Self { to: To::Here(answer), _admitted: admitted }, receiver)
@@ -180,19 +180,20 @@ impl Address {
         Self { tray, slot }
     }
 
-    /// Gives the partition an event.
+    /// Sends an event to the partition.
     pub fn send(&self, event: Event) {
         self.tray.post(Delivery::Event { slot: self.slot, event });
     }
 
-    /// The same for one that comes again if it is lost: a runner that stands still for days must not take all memory.
+    /// Sends an event that is resent if lost, or drops it if the mailbox is flooded. This bounds the memory of a runner
+    /// that stalls for days.
     pub fn send_unless_flooded(&self, event: Event) {
         if self.tray.mail().len() < FLOOD {
             self.send(event);
         }
     }
 
-    /// Asks for a command, with someone waiting.
+    /// Submits a command whose caller awaits the reply.
     pub fn ask(&self, request: Box<Request>, waiting: Waiting<Outcome>) {
         self.tray.post(Delivery::Ask { slot: self.slot, request, waiting });
     }

@@ -24,23 +24,22 @@ use super::machine::Machine;
 use super::messages::{Query, QueryResult, ReplicationProgress};
 use crate::dispatch::{Item, SizeCheck, Work, WorkerCoverage};
 
-/// Nodes of one catalog that are listed: all that there may be.
+/// Page size for listing nodes, which covers the largest possible cluster.
 const NODES_MAX: usize = catalog::NODES_MAX as usize;
 
 impl Partition {
-    /// Where this partition's rows are kept.
+    /// The tables that store this partition's rows.
     pub fn tables(&self) -> Arc<Tables> {
         Arc::clone(&self.tables)
     }
 
-    /// Which history of the world this partition's log is.
+    /// The lineage of this partition's log.
     pub fn lineage(&self) -> Lineage {
         self.lineage
     }
 
-    /// A work item as it stands now; `None` where there is nothing to do any more. Damage met on the
-    /// way must come back as [`super::messages::Event::Damaged`], so that the partition halts in its step, where those
-    /// who wait are told.
+    /// Builds a work item from current state; `None` if the work no longer exists. The caller must report corruption as
+    /// [`super::messages::Event::Damaged`], so that the partition halts within a step, which notifies pending callers.
     pub fn build(&mut self, work: &Work, now: Timestamp) -> Result<Option<Item>, Halt> {
         self.build_within(work, now, view::TurnBudget::inline(self.tuning.work_item_bytes))
     }
@@ -181,7 +180,7 @@ impl Partition {
         self.see(|rows| singletons::singleton(rows, name, now))
     }
 
-    /// The catalog says in a row of its own how far it is.
+    /// The catalog records its applied position in a separate row.
     fn told_meta(&mut self) -> Result<view::Meta, Halt> {
         let meta = self.see(view::meta)?;
         match self.machine {
@@ -231,7 +230,7 @@ impl Partition {
         Ok(SizeCheck { stored: stored.map(|bytes| bytes as u64), ..check.clone() })
     }
 
-    /// What the rows say of the partition as a whole, entries that are only proposed included.
+    /// The partition's metadata, including uncommitted entries.
     pub fn meta(&mut self) -> Result<view::Meta, Halt> {
         self.load_meta().map(|meta| self.with_digest(meta))
     }
@@ -253,7 +252,7 @@ impl Partition {
 
     fn members(&self) -> QueryResult {
         let members = self.group.settled_members().clone();
-        // What the leader itself has not synced yet is no lag.
+        // Entries that the leader itself has not synced do not count as lag.
         let others = || members.members().into_iter().filter(|member| *member != self.group.replica());
         let lags = others().filter_map(|member| Some((member.0, self.group.behind(member)?)));
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
@@ -271,7 +270,7 @@ impl Partition {
         }
     }
 
-    /// How many rows were looked up in the tables since this was asked last.
+    /// The number of rows read from the tables since the last call.
     pub fn take_rows_read(&mut self) -> u64 {
         std::mem::take(&mut self.rows_read)
     }
@@ -281,7 +280,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Loads until a view has all it needs.
+    /// Evaluates a view, loading rows until none is missing.
     pub(super) fn see<T>(&mut self, view: impl Fn(&WorkingSet) -> Result<T, Needs>) -> Result<T, Halt> {
         self.rows.forget_many_ranges();
         loop {

@@ -13,11 +13,11 @@ struct Pool {
     members: AtomicUsize,
 }
 
-/// The bound. Clones are the same one.
+/// A memory budget. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Budget(Arc<Pool>);
 
-/// What one member holds of it; given back when dropped.
+/// One member's usage of the budget, released on drop.
 #[derive(Debug)]
 pub struct Share {
     pool: Arc<Pool>,
@@ -25,12 +25,12 @@ pub struct Share {
 }
 
 impl Budget {
-    /// At most about so many bytes for all members together.
+    /// Limits all members together to about `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         Self(Arc::new(Pool { bytes_max, held: AtomicUsize::new(0), members: AtomicUsize::new(0) }))
     }
 
-    /// What all members hold.
+    /// Total bytes held by all members.
     pub fn held(&self) -> usize {
         self.0.held.load(Ordering::Relaxed)
     }
@@ -48,8 +48,8 @@ impl Share {
         self.held
     }
 
-    /// Whether all together would hold more than so many `times` their bound if this member held `bytes`, and it more
-    /// than an even part of that.
+    /// Whether, with this member at `bytes`, the total would exceed `times` the limit and this member would exceed an
+    /// even share of that.
     pub fn is_beyond(&self, times: usize, bytes: usize) -> bool {
         let Pool { bytes_max, held, members } = &*self.pool;
         let (all, bound) =
@@ -57,8 +57,8 @@ impl Share {
         all > bound && bytes > bound / members.load(Ordering::Relaxed).max(1)
     }
 
-    /// This member holds so much now. `Some`: all together hold too much, and this one more than an
-    /// even part; so much of it may stay.
+    /// Sets this member's usage. If the total exceeds the limit and this member exceeds an even share, returns the
+    /// bytes that it may retain.
     pub fn hold(&mut self, bytes: usize) -> Option<usize> {
         let Pool { bytes_max, held, members } = &*self.pool;
         held.fetch_add(bytes, Ordering::Relaxed);
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_may_hold_what_others_do_not_need() {
+    fn a_member_may_use_memory_that_others_do_not_need() {
         let budget = Budget::new(100);
         let (mut busy, mut quiet) = (budget.share(), budget.share());
         assert_eq!(quiet.hold(10), None);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_an_even_part_or_less_keeps_it() {
+    fn a_member_within_an_even_share_keeps_it() {
         let budget = Budget::new(100);
         let (mut large, mut small) = (budget.share(), budget.share());
         assert_eq!(large.hold(120), Some(100));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_gives_everything_back() {
+    fn dropping_a_share_releases_its_bytes() {
         let budget = Budget::new(100);
         let (mut stays, mut leaves) = (budget.share(), budget.share());
         leaves.hold(100);

@@ -34,7 +34,7 @@ impl AgreedTime {
         self.0.store(micros, Ordering::Relaxed);
     }
 
-    /// Whether they have said so.
+    /// Whether the seed nodes have reported the time.
     pub fn is_known(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
@@ -44,21 +44,21 @@ impl AgreedTime {
         (began > 0).then(|| Duration::from_micros(began) + monotonic)
     }
 
-    /// By how much a wall clock is wrong, if it is, and whether it is ahead.
+    /// If the wall clock is wrong, its offset and whether it is ahead.
     pub fn error(&self, clock: &dyn Clock) -> Option<(Duration, bool)> {
         let (wall, agreed) = (clock.wall(), self.at(clock.monotonic())?);
         let by = wall.abs_diff(agreed);
         (by > AGREES).then_some((by, wall > agreed))
     }
 
-    /// The time of day by a wall clock, unless that is wrong.
+    /// The wall-clock time, or the cluster time if the wall clock is wrong.
     pub fn wall(&self, clock: &dyn Clock) -> Duration {
         let wall = clock.wall();
         self.at(clock.monotonic()).filter(|agreed| wall.abs_diff(*agreed) > AGREES).unwrap_or(wall)
     }
 }
 
-/// A node's clock, which shows the seeds' time of day where they contradict it.
+/// A node's clock, which uses the seed nodes' time when they disagree with it.
 #[derive(Debug)]
 pub(crate) struct AgreedClock {
     pub(crate) own: Arc<dyn Clock>,
@@ -75,7 +75,7 @@ impl Clock for AgreedClock {
     }
 }
 
-/// Time that is ahead goes on slower, by one part of so many.
+/// A clock that is ahead runs slower by `1 / SLOWER`.
 const SLOWER: u32 = 10;
 
 /// Produces entry timestamps, smoothing wall-clock jumps.
@@ -89,7 +89,7 @@ pub struct StampClock {
 }
 
 impl StampClock {
-    /// Trusts the wall clock as it is now, until most of the seeds contradict it.
+    /// Trusts the current wall clock until a quorum of seed nodes disagrees with it.
     pub fn new(clock: Arc<dyn Clock>, agreed: AgreedTime) -> Self {
         let (last_wall, last_monotonic) = (clock.wall(), clock.monotonic());
         Self { clock, agreed, last_wall, last_monotonic, jumped: false }
@@ -109,7 +109,7 @@ impl StampClock {
         true
     }
 
-    /// The time to stamp with.
+    /// Takes the next timestamp.
     pub fn now(&mut self) -> Timestamp {
         let monotonic = self.clock.monotonic();
         let passed = monotonic.saturating_sub(self.last_monotonic);
@@ -131,17 +131,17 @@ impl StampClock {
         timestamp(stamp)
     }
 
-    /// Time of this process, as of the last stamp: it never jumps.
+    /// The monotonic time of the last stamp.
     pub fn monotonic(&self) -> Duration {
         self.last_monotonic
     }
 
-    /// About what the stamp would be, without a stamp being taken: for how long to wait.
+    /// Estimates the next stamp without taking it, for computing timeouts.
     pub fn peek(&self) -> Timestamp {
         timestamp(self.last_wall + self.clock.monotonic().saturating_sub(self.last_monotonic))
     }
 
-    /// What the monotonic clock says when the stamp is `at`, if no clock jumps.
+    /// The monotonic time at which the stamp reaches `at`, if no clock jumps.
     pub fn monotonic_at(&self, at: Timestamp) -> Duration {
         self.last_monotonic + at.since(timestamp(self.last_wall))
     }
@@ -158,7 +158,7 @@ impl StampClock {
     }
 }
 
-/// By how much time goes on where it is ahead, while so much passes.
+/// How far a clock that is ahead advances during `passed`.
 fn slower(passed: Duration) -> Duration {
     passed - passed / SLOWER
 }
@@ -168,12 +168,12 @@ fn slower(passed: Duration) -> Duration {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LogTime {
     ahead: Duration,
-    /// By this node's time.
+    /// The node time at which `ahead` was measured.
     since: Timestamp,
 }
 
 impl LogTime {
-    /// A leader begins, the last entry of whose log has this time.
+    /// Starts a leadership whose last log entry has the time `last`.
     pub(super) fn begin(&mut self, last: Timestamp, now: Timestamp) {
         *self = Self { ahead: last.since(now).max(self.ahead(now)), since: now };
     }
@@ -182,12 +182,12 @@ impl LogTime {
         self.ahead.saturating_sub(now.since(self.since) / SLOWER)
     }
 
-    /// What time it is in the log when it is `now` on this node.
+    /// Converts node time to log time.
     pub(super) fn at(&self, now: Timestamp) -> Timestamp {
         now.plus(self.ahead(now))
     }
 
-    /// About when it will be `at` in the log, by this node's time; not too early while it is ahead.
+    /// Estimates the node time at which log time reaches `at`. Never early while the log is ahead.
     pub(super) fn reaches(&self, at: Timestamp, now: Timestamp) -> Timestamp {
         if self.ahead(now).is_zero() {
             return at;
@@ -197,7 +197,7 @@ impl LogTime {
     }
 }
 
-/// What a wall clock says, as times in the log are written.
+/// Converts wall-clock time to a log timestamp.
 pub fn timestamp(since_1970: Duration) -> Timestamp {
     let seconds = i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX);
     Timestamp::new(seconds, i32::try_from(since_1970.subsec_nanos()).unwrap_or(0))
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_most_seeds_contradict_is_corrected_at_once_whichever_way() {
+    fn a_clock_that_disagrees_with_the_seed_quorum_is_corrected_at_once_in_either_direction() {
         for wall in [NOW + HOUR, NOW - HOUR] {
             let (clock, agreed, mut stamps) = clocks(wall);
             assert_eq!(agreed.error(&*clock), Some((HOUR, wall > NOW)));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn time_in_a_log_that_is_ahead_goes_on_until_this_node_has_caught_up() {
+    fn log_time_that_is_ahead_keeps_advancing_until_the_node_catches_up() {
         let (start, minute) = (timestamp(NOW), Duration::from_secs(60));
         let mut time = LogTime::default();
         assert_eq!((time.at(start), time.reaches(start, start)), (start, start));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_nobody_contradicts_is_followed_slowly_when_it_jumps() {
+    fn an_uncontested_clock_jump_is_slewed() {
         let (clock, agreed, mut stamps) = clocks(NOW);
         agreed.set(None);
         clock.jump_wall(NOW + HOUR);

@@ -41,10 +41,10 @@ pub struct Partition {
     pub(super) overlay: Overlay,
     pub(super) leader: Option<Leader>,
     pub(super) tuning: Tuning,
-    /// What `rows` and `overlay` hold of the node's memory.
+    /// The memory that `rows` and `overlay` use of the node's budgets.
     pub(super) row_share: Share,
     pub(super) change_share: Share,
-    /// Commands and entries that wait for the tables.
+    /// Commands and entries queued by checkpoint backpressure.
     pub(super) waiting: Waiting,
     pub(super) committing: Committing,
     pub(super) lineage: Lineage,
@@ -60,44 +60,44 @@ pub struct Partition {
     /// The last entry durably in the tables.
     pub(super) stored: u64,
     pub(super) storing: Storing,
-    /// A member needs the rows as of this index at least: a checkpoint that has it is begun.
+    /// A member needs a snapshot at or after this index, which triggers a checkpoint.
     pub(super) wanted: u64,
     /// The desired membership, if known.
     pub(super) wanted_members: Option<MembersWanted>,
     /// The hub's owner, as last known to this node.
     pub(super) owner_heard: Option<Owner>,
-    /// What entries have come to, for the other replicas once they are committed. Rises.
+    /// State digests in index order, reported to the other replicas once their entries commit.
     pub(super) sums: VecDeque<Sum>,
-    /// Until when its rows had everything, for those who read them although it does not lead.
+    /// When the rows were last known to be current, for stale reads on a follower.
     pub(super) freshness: Freshness,
-    /// Another replica's rows, until they take the place of these.
+    /// A received snapshot, until it is installed.
     pub(super) brought: Option<Arc<Tables>>,
-    /// The last output given to the log, and the last it has durably.
+    /// The last output submitted to the WAL, and the last durable one.
     written: u64,
     persisted: u64,
-    /// The last one that is awaited, unless that takes long.
+    /// The last urgent output. New proposals are batched until it is durable or a tick passes.
     pub(super) awaited: u64,
-    /// Set while the log driver has proposals that it was not asked about: all of a batch at once.
+    /// Set while the Raft driver has proposals whose output was not taken yet. It is taken once per batch.
     asked: Option<Haste>,
     /// Worker results that are proposed together, before any other event is handled.
     pub(super) joined: Joined,
-    /// When records that wait for company in the log are written without.
+    /// The write deadline of records that were deferred to share a commit.
     ride_until: Option<Timestamp>,
     /// The commands since [`Self::take_demand`]. The core itself does not act on it.
     demand: Demand,
-    /// Since when the oldest change waits for the tables.
+    /// The time of the oldest change that is not checkpointed.
     pub(super) dirty_since: Option<Timestamp>,
     /// The `at` of the last entry: time in the log never goes backwards.
     pub(super) last_at: Timestamp,
-    /// What time it is in the log, and on this node. All other times here are of the log.
+    /// Log time and node time. All other times here are log time.
     pub(super) time: LogTime,
     pub(super) node_time: Timestamp,
     pub(super) room: LogSpace,
     pub(super) is_stalled: bool,
-    /// For how many more ticks it keeps still; see [`Event::StepAside`].
+    /// Remaining ticks during which it sends nothing; see [`Event::StepAside`].
     pub(super) aside_ticks: u32,
     pub(super) halted: Option<String>,
-    /// Rows looked up in the tables that nobody has counted yet.
+    /// Rows read from the tables and not yet reported.
     pub(super) rows_read: u64,
 }
 
@@ -106,11 +106,11 @@ pub struct Partition {
 enum Haste {
     /// The records are urgent.
     Now,
-    /// What they lead to will bring a commit soon; they ride along with it.
+    /// Their effects will soon cause a commit, which they share.
     Rides,
 }
 
-/// Whether the tables are busy with a transaction of this partition: the next waits for it.
+/// Whether a checkpoint of this partition is in progress. Only one runs at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Storing {
     Idle,
@@ -119,17 +119,17 @@ pub(super) enum Storing {
     Deferred,
 }
 
-/// Whether the log's disk takes new records.
+/// Whether the WAL's disk has space for new records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogSpace {
     Enough,
     None,
 }
 
-/// Why a partition stops: damage or a bug. Others go on.
+/// Why a replica halts: corruption or a bug. Other partitions keep running.
 #[derive(Debug, thiserror::Error)]
 pub enum Halt {
-    /// The tables cannot be read or hold something else than was written.
+    /// The tables are unreadable or corrupt.
     #[error("read the tables: {0}")]
     Tables(#[from] storage::Error),
     /// The WAL or the tables reported a failure.
@@ -146,27 +146,27 @@ pub enum Halt {
     Entry {
         /// The entry's log position.
         id: LogId,
-        /// What the decoder says.
+        /// The decoder's error.
         why: String,
     },
-    /// The rows are not those of the other replicas.
+    /// The rows differ from those of the other replicas.
     #[error("state mismatch: its rows differ from those of most replicas at or before entry {upto}")]
     Differs {
-        /// Where it was noticed.
+        /// The index at which the mismatch was detected.
         upto: u64,
     },
-    /// The log driver has stopped.
+    /// The Raft driver has stopped.
     #[error("replication: {0}")]
     Replication(#[from] replication::Error),
 }
 
 impl Halt {
-    /// What storage says, if it is that.
+    /// The underlying storage error, if any.
     pub fn storage(&self) -> Option<&storage::Error> {
         if let Self::Tables(error) = self { Some(error) } else { None }
     }
 
-    /// Whether what this replica holds is damaged, so that it would be no better after another start.
+    /// Whether the replica's data is corrupt, so that a restart would not help.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Tables(error) => error.is_damage(),
@@ -182,7 +182,7 @@ impl Halt {
     }
 }
 
-/// What a core is made of.
+/// The components from which a core is opened.
 #[derive(Debug)]
 pub struct Parts {
     /// Which machine it runs.
@@ -191,7 +191,7 @@ pub struct Parts {
     pub group: Group,
     /// Its tables.
     pub tables: Arc<Tables>,
-    /// Which history of the world this log is.
+    /// The log's lineage.
     pub lineage: Lineage,
     /// See [`Tuning`].
     pub tuning: Tuning,
@@ -248,14 +248,14 @@ impl Partition {
         })
     }
 
-    /// Takes one event. What comes of it is added to `outputs`; call [`Partition::settle`] after
-    /// the last event of a batch.
+    /// Handles one event and appends the results to `outputs`. Call [`Partition::settle`] after the last event of a
+    /// batch.
     pub fn step(&mut self, event: Event, now: Timestamp, outputs: &mut Outputs) {
         if self.halted.is_some() {
             return self.refuse(&event, outputs);
         }
         if let Event::TimeSet = event {
-            // By how much the log was ahead of the wrong time says nothing about the right one.
+            // The log's offset from the wrong time does not apply to the corrected one.
             self.time = LogTime::default();
         }
         let now = self.look_at_time(now);
@@ -265,8 +265,7 @@ impl Partition {
         }
     }
 
-    /// Ends a batch of events: goes on with what was left over and says what the log and the tables
-    /// must write, and when to wake this core.
+    /// Ends a batch of events: continues deferred work, and outputs the WAL and table writes and the next wake-up time.
     pub fn settle(&mut self, now: Timestamp, outputs: &mut Outputs) {
         self.withhold(outputs);
         if self.halted.is_some() {
@@ -305,12 +304,12 @@ impl Partition {
         self.time.at(now)
     }
 
-    /// Whether this replica leads and has begun to.
+    /// The epoch, if this replica is the active leader.
     pub fn leads(&self) -> Option<Epoch> {
         self.leader.as_ref().map(|leader| leader.epoch)
     }
 
-    /// The last entry in its rows: beyond what is committed only while it leads.
+    /// The last applied entry. It is past the commit index only on a leader.
     pub fn applied(&self) -> LogId {
         self.applied
     }
@@ -320,7 +319,7 @@ impl Partition {
         self.committed
     }
 
-    /// The newest output that the log has durably, as this core was told.
+    /// The newest output that the WAL has reported as durable.
     pub(super) fn persisted(&self) -> u64 {
         self.persisted
     }
@@ -330,7 +329,7 @@ impl Partition {
         self.last_at
     }
 
-    /// The log driver, to look at.
+    /// The Raft driver, for inspection.
     pub fn group(&self) -> &Group {
         &self.group
     }
@@ -418,7 +417,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Gives the log driver an input; one that it refuses changes nothing and is dropped.
+    /// Passes an input to the Raft driver. A refused input changes nothing and is dropped.
     pub(super) fn feed(&mut self, input: replication::Input) -> Result<(), Halt> {
         match self.group.step(input) {
             Ok(()) | Err(replication::Error::Refused(_)) => Ok(()),
@@ -426,13 +425,13 @@ impl Partition {
         }
     }
 
-    /// Has the log driver work on what was proposed since it did last.
+    /// Advances the Raft driver if there are new proposals.
     fn advance_asked(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let haste = if self.gathers() { None } else { self.asked.take() };
         haste.map_or(Ok(()), |haste| self.advance(haste, now, outputs))
     }
 
-    /// Lets the log driver work until it has nothing more to say.
+    /// Drains the Raft driver's outputs.
     fn advance(&mut self, haste: Haste, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         while !self.gathers()
             && let Some(output) = self.group.take_output()
@@ -485,7 +484,7 @@ impl Partition {
             replication::Event::Installed { id } => {
                 self.on_installed(LogId { term: id.term, index: id.index }, outputs)?;
             }
-            // The group says who takes part when it is asked.
+            // Membership is read from the group on demand.
             replication::Event::LeaderIs(_) | replication::Event::Members { .. } => {}
         }
         Ok(())
@@ -544,7 +543,7 @@ impl Partition {
         while let Some(event) = self.waiting.pop() {
             self.refuse(&event, outputs);
         }
-        // No checkpoint will take them, and others are not to wait for one.
+        // These changes will never be checkpointed, so they must not throttle other replicas.
         self.change_share.hold(0);
     }
 

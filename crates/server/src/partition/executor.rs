@@ -108,7 +108,7 @@ pub struct EffectExecutor {
     pub seat: Arc<ReplicaHandle>,
     /// The snapshot thread.
     pub copies: Mailbox<SnapshotJob>,
-    /// Where this partition is reached.
+    /// This replica's address.
     pub address: Address,
     /// The hub's shared parts.
     pub hub: Option<Arc<HubLinks>>,
@@ -316,8 +316,8 @@ impl EffectExecutor {
         }
     }
 
-    /// Builds a work item for a worker that is free; nothing, if it is no longer wanted. One that no
-    /// worker can take is marked as stuck.
+    /// Builds a work item for a free worker, unless the work no longer exists. An item that no worker can accept is
+    /// marked as stuck.
     pub(super) fn hand_out(&self, partition: &mut Partition, work: &Work, grant: Grant, now: Timestamp) {
         if !partition.may_hand_out(work) {
             // The item is requeued until the partition reports the loss of leadership.
@@ -402,7 +402,7 @@ impl EffectExecutor {
     }
 }
 
-/// What can be wrong with a replica that has not halted.
+/// A fault condition of a replica that has not halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
     WitnessFull,

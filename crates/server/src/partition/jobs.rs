@@ -13,7 +13,7 @@ use super::core::Halt;
 use super::replica::ReplicaHandle;
 use crate::transport::frame::{self, RowsTaken};
 
-/// Something for the store thread.
+/// A request to the checkpoint thread.
 #[derive(Debug)]
 pub enum StoreJob {
     /// A checkpoint of one partition; its owner receives `Stored { upto }`.
@@ -27,7 +27,7 @@ pub enum StoreJob {
         /// The last entry in it.
         upto: u64,
     },
-    /// These are open from now on. The gauge is nonzero while their disk is short of space.
+    /// Registers newly opened tables. The gauge is nonzero while their disk is short of space.
     Opened(Weak<Tables>, Gauge),
     /// Stops the thread.
     Stop,
@@ -36,46 +36,46 @@ pub enum StoreJob {
 /// A request to the snapshot thread.
 #[derive(Debug)]
 pub enum SnapshotJob {
-    /// Send these rows to a replica.
+    /// Sends a snapshot to a replica.
     Send(Box<OutgoingSnapshot>),
-    /// The rows that a replica needs cannot be read at all.
+    /// A snapshot that a replica needs cannot be read at all.
     Failed {
-        /// The replica here.
+        /// The local replica.
         seat: Arc<ReplicaHandle>,
-        /// The replica that needs them.
+        /// The replica that needs the snapshot.
         to: u64,
         /// The group's membership.
         members: Membership,
-        /// What went wrong.
+        /// The read error.
         why: Box<Halt>,
     },
-    /// A part has come.
+    /// A snapshot chunk has arrived.
     Part {
-        /// From this node.
+        /// The sending node.
         from: NodeId,
-        /// The part.
+        /// The chunk.
         part: frame::Rows,
     },
-    /// A receiver has written a part.
+    /// A receiver has written a chunk.
     Taken {
-        /// On this node.
+        /// The receiver's node.
         from: NodeId,
-        /// The snapshot to send.
+        /// The acknowledgement.
         taken: RowsTaken,
     },
     /// Stops the thread.
     Stop,
 }
 
-/// Rows to be sent.
+/// A snapshot to send.
 #[derive(Debug)]
 pub struct OutgoingSnapshot {
-    /// The replica here.
+    /// The local replica.
     pub seat: Arc<ReplicaHandle>,
-    /// The replica that needs them.
+    /// The replica that needs the snapshot.
     pub to: u64,
-    /// As they are now.
+    /// The current checkpoint's rows.
     pub rows: Rows,
-    /// Who took part as of the rows' position.
+    /// The membership at the snapshot's position.
     pub members: Membership,
 }

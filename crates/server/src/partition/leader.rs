@@ -20,39 +20,41 @@ use super::mutants;
 pub(super) enum AwaitingCommit {
     /// An effect.
     Perform(Perform),
-    /// An answer.
+    /// A reply or query result.
     Settle(Ticket, Settled),
     /// Messages of the outbox, up to this sequence number.
     Send { to: PartitionId, upto: u64 },
 }
 
-/// Timers that are due one after the other share an entry, and are up to so much later for it. One alone is not.
+/// Timers that are due in quick succession share an entry, which delays them by up to this much. A single timer is not
+/// delayed.
 const TIMERS_APART: Duration = Duration::from_millis(20);
 
-/// What has gone to one other partition.
+/// Send progress towards one other partition.
 #[derive(Debug, Default)]
 pub(super) struct Sent {
-    /// Highest sequence number whose cause is committed: nothing above it may leave.
+    /// Highest sequence number whose cause is committed. No later message may be sent.
     pub released: u64,
-    /// Highest sequence number handed over.
+    /// Highest sequence number sent.
     pub upto: u64,
     /// Highest acknowledged one.
     pub acknowledged: u64,
-    /// When to send what is unacknowledged again.
+    /// When to resend unacknowledged messages.
     pub again_at: Option<Timestamp>,
-    /// Pages that are slow on a narrow link: the last number of each, and how many usual waits it has for its bytes.
+    /// Large pages in flight: each one's last sequence number, and how many timeouts its size is allowed on a slow
+    /// link.
     pub long: Vec<(u64, u32)>,
 }
 
 impl Sent {
-    /// How long the next acknowledgement may take, where that of a short page may take `wait`.
+    /// The timeout for the next acknowledgement, given `wait` for a small page.
     pub(super) fn patience(&self, wait: Duration) -> Duration {
         wait.saturating_mul(self.long.iter().fold(1, |sum, (_, waits)| sum.saturating_add(*waits)))
     }
 }
 
-/// Next steps of cascades. They run at most two portions ahead of what is committed: every answer waits for all that was
-/// proposed before it, and a leader can propose faster than its followers apply.
+/// Next steps of cascades. They run at most two portions ahead of the commit index: every reply waits for all earlier
+/// proposals, and a leader can propose faster than its followers apply.
 #[derive(Debug, Default)]
 pub(super) struct FollowUps {
     waiting: VecDeque<Box<Command>>,
@@ -80,7 +82,7 @@ impl FollowUps {
         if self.go_on_at(committed) { self.waiting.pop_front() } else { None }
     }
 
-    /// The step at `index` has changed so many rows.
+    /// Records that the step at `index` changed `rows` rows.
     pub(super) fn on_proposed(&mut self, index: u64, rows: usize, portion_rows: usize) {
         self.rows += rows;
         if self.rows >= portion_rows {
@@ -108,7 +110,7 @@ pub(super) struct Leader {
     pub is_frozen: bool,
     /// Invariant: indices never descend.
     held: VecDeque<(u64, AwaitingCommit)>,
-    /// Answers that wait for a majority to say that this is still the leader.
+    /// Query results that wait for a quorum to confirm this leader.
     pub reads: BTreeMap<Ticket, QueryResult>,
     /// Voters that were asked to take over, and how many ticks ago.
     pub heirs_asked: BTreeMap<ReplicaId, u32>,
@@ -116,16 +118,16 @@ pub(super) struct Leader {
     due_at: Option<Timestamp>,
     /// Timers are not fired again before then.
     timers_rest_until: Timestamp,
-    /// What other partitions were given.
+    /// Send progress by destination.
     pub sent: BTreeMap<PartitionId, Sent>,
     /// Terminations no worker has confirmed, with when to force them. Invariant: times never descend.
     pub terminations: VecDeque<(Timestamp, InstanceId, String)>,
-    /// Where handing out what was left by earlier leaders goes on.
+    /// The cursor of the scan that redispatches earlier leaders' work.
     pub outstanding: Option<Cursor>,
-    /// Offers have been dropped for lack of capacity since that began.
+    /// Offers were dropped for lack of capacity since that scan began.
     missed: bool,
     pub follow_ups: FollowUps,
-    /// When to look again for all of this in state, because the log has refused some of it.
+    /// When to re-derive background work from the rows, after a refused proposal.
     again_at: Option<Timestamp>,
 }
 
@@ -155,7 +157,7 @@ impl Leader {
         }
     }
 
-    /// Whether something was refused and the time has come; it is asked once.
+    /// Whether the retry of refused proposals is due. Returns `true` once per retry.
     pub(super) fn looks_again(&mut self, now: Timestamp) -> bool {
         self.again_at.take_if(|at| *at <= now).is_some()
     }
@@ -169,7 +171,7 @@ impl Leader {
         }
     }
 
-    /// A page of what is outstanding was offered, and the next begins here.
+    /// Records that a page of outstanding work was offered. `next` is where the scan resumes.
     pub(super) fn offered(&mut self, next: Option<Cursor>) {
         self.outstanding = next.or_else(|| std::mem::take(&mut self.missed).then(Cursor::default));
     }
@@ -185,7 +187,7 @@ impl Leader {
         }
     }
 
-    /// Holds something until `index` is committed.
+    /// Holds an output until `index` is committed.
     pub(super) fn hold(&mut self, index: u64, held: AwaitingCommit) {
         let early = match &held {
             AwaitingCommit::Settle(_, Settled::Reply(_)) => mutants::active("reply-before-commit"),
@@ -200,7 +202,7 @@ impl Leader {
         self.held.push_back((index, held));
     }
 
-    /// The next thing whose cause is committed.
+    /// The next held output whose cause is committed.
     pub(super) fn release(&mut self, committed: u64) -> Option<AwaitingCommit> {
         if self.held.front().is_some_and(|(index, _)| *index <= committed) {
             self.held.pop_front().map(|(_, held)| held)
@@ -235,7 +237,7 @@ impl Leader {
         }
     }
 
-    /// Since when a timer is due, if timers are to be fired now.
+    /// The earliest timer's due time, if timers should fire now.
     pub(super) fn fires_timers(&mut self, now: Timestamp) -> Option<Timestamp> {
         let rest_until = now.plus(TIMERS_APART);
         // The time may have been set back.
@@ -245,12 +247,12 @@ impl Leader {
         Some(due)
     }
 
-    /// Whether there is work to go on with as soon as the core is fed again.
+    /// Whether background work is ready for the core's next step.
     pub(super) fn has_more(&self, committed: u64) -> bool {
         self.outstanding.is_some() || self.follow_ups.go_on_at(committed)
     }
 
-    /// The earliest time at which something must be done without being asked.
+    /// The earliest deadline of background work.
     pub(super) fn next_wake(&self) -> Option<Timestamp> {
         let terminations = self.terminations.front().map(|(at, ..)| *at);
         let resend = self.sent.values().filter_map(|sent| sent.again_at).min();
@@ -264,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_found_no_room_is_offered_again_after_what_is_under_way() {
+    fn dropped_offers_are_repeated_after_the_current_scan() {
         let mut leader = Leader::begin(Epoch::default());
         let first = leader.outstanding.take();
         assert!(first.is_some());

@@ -18,16 +18,16 @@ use super::mutants;
 use crate::dispatch::Owner;
 use crate::partition::payloads::part_of;
 
-/// Children that one entry rewinds: a small message writes a whole history again.
+/// Maximum children that one entry rewinds, because each small message rewrites a whole history.
 const REWINDS_MAX: usize = 8;
 /// A slow link is assumed to carry twice this within `Tuning::resend_after`.
 const BYTES_IN_A_WAIT: usize = 512 << 10;
 
-/// Follow-ups proposed in one round. Of timers that are due together each fires a page
-/// ([`engine::limits::CASCADE_ROWS_MAX`]); those of one round have one time.
+/// Maximum follow-ups proposed in one round, all with the same time. For simultaneous timers, each fires one page
+/// ([`engine::limits::CASCADE_ROWS_MAX`]).
 const FOLLOW_UPS_MAX: usize = 8;
 
-/// Terminations looked at in one round: after a change of leaders all are due together.
+/// Maximum terminations checked per round. After a leader change all are due at once.
 const FORCED_MAX: usize = 128;
 
 impl Partition {
@@ -133,7 +133,7 @@ impl Partition {
         if under_way < self.tuning.messages_max { self.send(to, outputs) } else { Ok(()) }
     }
 
-    /// Hands the outbox's next released messages for one partition over, from the last one sent.
+    /// Sends the outbox's next released messages to one partition.
     fn send(&mut self, to: PartitionId, outputs: &mut Outputs) -> Result<(), Halt> {
         // The messages of a repair wait for the thaw.
         let Some(leader) = self.leader.as_ref().filter(|_| !self.is_frozen_by_recovery()) else {
@@ -148,7 +148,7 @@ impl Partition {
         let mut found = self.see(|rows| machine.outbox(rows, to, after, limit))?;
         let to_lineage = self.peer_lineage(to)?;
         found.retain(|(sequence, _)| *sequence <= released);
-        // As much as an entry of the other partition may hold, and at least one.
+        // As many messages as fit into one entry of the receiver, and at least one.
         let mut bytes = 0_usize;
         let fits = found.iter().take_while(|(_, message)| {
             let is_first = bytes == 0;

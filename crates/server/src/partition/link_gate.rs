@@ -26,7 +26,7 @@ pub struct LinkGate {
     state: watch::Sender<GateState>,
 }
 
-/// What a gate knows besides its deadline.
+/// A gate's state apart from its deadline.
 #[derive(Debug, Clone, Default)]
 pub struct GateState {
     /// The hub's newest backup configuration.

@@ -9,7 +9,7 @@ use storage::tables::Tables;
 
 use super::core::Halt;
 
-/// Loads everything that `needs` names; how many rows were looked up in the tables.
+/// Loads everything in `needs`. Returns the number of rows read from the tables.
 pub(super) fn load(
     needs: &Needs,
     overlay: &mut Overlay,
@@ -108,7 +108,7 @@ pub(super) fn merge<'a>(
     Ok(found)
 }
 
-/// Rows asked of the tables at once.
+/// Maximum rows per table read.
 const PAGE_ROWS: usize = 512;
 
 fn push_newer<'a>(
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_finds_what_a_map_has_whatever_was_written_dropped_stored_and_scanned_before() {
+    fn a_scan_matches_a_model_map_after_any_writes_deletes_checkpoints_and_scans() {
         let tables = Tables::open(Arc::new(SimDisk::new(1)), Path::new("/t"), Options::default()).unwrap();
         let (random, mut overlay) = (SimEntropy::new(1), Overlay::default());
         let (mut rows, mut committed, mut skips) = (BTreeMap::new(), (0, BTreeMap::new()), 0);

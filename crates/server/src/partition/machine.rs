@@ -32,13 +32,13 @@ pub enum Machine {
 /// A decoded log entry of either machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Entry {
-    /// Of a partition.
+    /// A partition entry.
     Partition(partition::command::Entry),
-    /// Of the catalog.
+    /// A catalog entry.
     Catalog(catalog::Entry),
 }
 
-/// What came of an entry.
+/// The result of applying an entry.
 #[derive(Debug)]
 pub(super) struct Applied {
     /// A partition's effects, its reply among them.
@@ -92,7 +92,7 @@ impl Machine {
         }
     }
 
-    /// Applies an entry, or says which rows are missing and changes nothing.
+    /// Applies an entry, or returns the missing rows and changes nothing.
     pub(super) fn try_apply(self, rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Result<Applied, Needs> {
         match entry {
             Entry::Partition(entry) => {
@@ -151,7 +151,7 @@ impl Machine {
         }
     }
 
-    /// The large payloads that messages name, each with the number of its message.
+    /// The large payloads that messages reference, each with its message's sequence number.
     pub(super) fn outbox_references(
         self,
         rows: &WorkingSet,

@@ -19,23 +19,23 @@ struct Queue<T> {
     receiver: Receiver,
 }
 
-/// What the receiver does, as far as senders care.
+/// The receiver's state, as senders see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Receiver {
-    /// Something else: it will look by itself.
+    /// It is busy, and will check the queue without a wake-up.
     Works,
     /// It must be woken.
     Waits,
-    /// It is to look at its clock again.
+    /// It must recheck its deadline.
     Nudged,
 }
 
-/// Why a receiver waits no more.
+/// Why a receiver's wait ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Woken {
     /// An item arrived, or the receiver was nudged.
     Called,
-    /// Its patience is over.
+    /// The timeout expired.
     Late,
 }
 
@@ -71,7 +71,7 @@ impl<T> Mailbox<T> {
         self.queue().items.push(item);
     }
 
-    /// Wakes the receiver if it waits and there is something.
+    /// Wakes a waiting receiver if the queue is not empty.
     pub(super) fn wake(&self) {
         self.wake_for(self.queue());
     }
@@ -84,7 +84,7 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Has the receiver look at its clock again, whether there is anything or not.
+    /// Makes the receiver recheck its deadline, even if the queue is empty.
     pub(super) fn nudge(&self) {
         self.queue().receiver = Receiver::Nudged;
         self.0.filled.notify_one();
@@ -95,7 +95,7 @@ impl<T> Mailbox<T> {
         self.len() == 0
     }
 
-    /// How much there is to receive.
+    /// The number of queued items.
     pub(super) fn len(&self) -> usize {
         self.queue().items.len()
     }
@@ -105,15 +105,15 @@ impl<T> Mailbox<T> {
         self.queue().items.iter().take(items).map(weigh).sum()
     }
 
-    /// Moves everything into `into` (which must be empty), waiting at most `patience` for a first
-    /// item; `None` waits as long as it takes. Who has mail is not asked for patience.
+    /// Moves all items into `into`, which must be empty. Waits at most `patience` for the first item, or indefinitely
+    /// for `None`. `patience` is not called if items are queued.
     pub fn receive(&self, into: &mut Vec<T>, patience: impl Fn() -> Option<Duration>) {
         let (mut queue, _) = self.wait(patience);
         std::mem::swap(&mut queue.items, into);
     }
 
-    /// [`Self::receive`], which calls `calm` once where nothing comes for a moment. `patience` is what
-    /// is left of it whenever it is asked.
+    /// Like [`Self::receive`], but calls `calm` once after a short idle period. `patience` must return the remaining
+    /// time on each call.
     pub fn receive_calmly(&self, into: &mut Vec<T>, patience: impl Fn() -> Option<Duration>, calm: fn()) {
         self.wait_calmly(patience, calm);
         self.take(into);
@@ -163,7 +163,7 @@ impl<T> Mailbox<T> {
     }
 }
 
-/// How long a thread has nothing to do before it is calm.
+/// Idle time after which `calm` is called.
 const CALM_AFTER: Duration = Duration::from_millis(500);
 
 /// Limits a partition's concurrent requests. Further callers are asked to retry.
@@ -173,7 +173,7 @@ pub struct Admission {
     max: usize,
 }
 
-/// Admitted requests. Dropping it frees their places.
+/// Admission permits, released on drop.
 #[derive(Debug)]
 pub struct Admitted {
     inside: Arc<AtomicUsize>,
@@ -181,22 +181,22 @@ pub struct Admitted {
 }
 
 impl Admission {
-    /// Lets at most `max` in.
+    /// Admits at most `max` concurrent requests.
     pub fn new(max: usize) -> Self {
         Self { inside: Arc::new(AtomicUsize::new(0)), max }
     }
 
-    /// How many are in.
+    /// The number of admitted requests.
     pub fn inside(&self) -> usize {
         self.inside.load(Ordering::Relaxed)
     }
 
-    /// A place, or `None` where all are taken.
+    /// A permit, or `None` if all are taken.
     pub fn enter(&self) -> Option<Admitted> {
         self.enter_many(1)
     }
 
-    /// Places for `count` requests, or `None` unless all of them fit.
+    /// Permits for `count` requests, or `None` unless all of them fit.
     pub fn enter_many(&self, count: usize) -> Option<Admitted> {
         if self.inside.fetch_add(count, Ordering::Relaxed) + count > self.max {
             self.inside.fetch_sub(count, Ordering::Relaxed);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_that_nothing_comes_for_is_calm_once_and_goes_on_waiting() {
+    fn an_idle_receiver_runs_the_idle_callback_once_and_keeps_waiting() {
         static CALM: AtomicUsize = AtomicUsize::new(0);
         let mailbox = Mailbox::default();
         let sender = mailbox.clone();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_house_admits_nobody_until_someone_leaves() {
+    fn admission_rejects_at_the_limit_until_a_permit_is_released() {
         let admission = Admission::new(1);
         let first = admission.enter();
         assert!(first.is_some());

@@ -175,7 +175,8 @@ impl Partition {
         self.leader.as_ref().is_some_and(|leader| leader.is_frozen)
     }
 
-    /// Whether the leader may propose a request; if not, its callers are told. Also stamps a maintenance command with the state digest.
+    /// Whether the leader may propose a request; if not, its callers get an error. Also stamps a maintenance command
+    /// with the state digest.
     pub(super) fn admit(
         &mut self,
         request: &mut Request,

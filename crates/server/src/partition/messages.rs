@@ -20,7 +20,7 @@ use super::{core::Halt, log_writer::Demand, replica::MembersWanted};
 use crate::dispatch::Owner;
 use crate::dispatch::{Ended, Work};
 
-/// Whom to answer; the shell that feeds the core knows what it stands for.
+/// Identifies a waiting caller. Only the core's driver interprets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
@@ -57,7 +57,7 @@ impl Request {
         }
     }
 
-    /// Which work items this answers, in the order of the replies.
+    /// The work items that this completes, in reply order.
     pub(super) fn answers(&self) -> Vec<Work> {
         use partition::command::Command;
         let activity = |outcome: &CompleteActivity| Work::Activity { key: outcome.activity.clone() };
@@ -103,7 +103,7 @@ impl Request {
         }
     }
 
-    /// The partition whose acknowledgement this is, its lineage, and how far it goes.
+    /// For an acknowledgement: its sender, the sender's lineage, and the highest sequence number covered.
     pub(super) fn acknowledges(&self) -> Option<(PartitionId, u64, u64)> {
         match self {
             Self::Partition(partition::command::Command::AcknowledgeMessages(acknowledged)) => {
@@ -114,7 +114,7 @@ impl Request {
     }
 }
 
-/// Why there is no answer.
+/// Why a request or query has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     /// Nothing was changed: this replica is not an active leader, or waits for a voter. Reported to
@@ -124,10 +124,10 @@ pub enum Unavailable {
     /// Nothing was changed: this node cannot reach a quorum of seed nodes.
     #[error("this node stopped serving: it cannot reach a quorum of seed nodes; nothing was changed")]
     NotServing,
-    /// Nothing was changed: too much is waiting already.
+    /// Nothing was changed: too many requests are pending.
     #[error("too many pending requests; nothing was changed")]
     Overloaded,
-    /// Nothing was changed: the partition has stopped for a reason that a person must look at.
+    /// Nothing was changed: the partition has halted and needs an operator.
     #[error("the partition has halted: {0}; nothing was changed")]
     Halted(String),
     /// Nothing was changed: the disk has no space for another entry.
@@ -140,7 +140,7 @@ pub enum Unavailable {
     TooLarge {
         /// Its size.
         bytes: usize,
-        /// What fits.
+        /// The limit.
         bytes_max: usize,
     },
     /// Nothing was changed: no worker could receive the event or signal, so its target would be stuck.
@@ -150,7 +150,7 @@ pub enum Unavailable {
          --max-work-item`; nothing was changed"
     )]
     Undeliverable { bytes: usize, bytes_max: usize },
-    /// It may have happened or not: the wait was over, leadership ended, or the disk filled up.
+    /// The outcome is unknown: the wait timed out, leadership ended, or the disk filled up.
     #[error(
         "outcome unknown after a timeout, leader change or full disk; the request may or may not have been \
          applied"
@@ -162,7 +162,7 @@ pub enum Unavailable {
 }
 
 impl Unavailable {
-    /// The text of one without its promise that nothing was changed: for a step that followed others.
+    /// Strips "nothing was changed" from an error text, for a step that followed earlier ones.
     pub fn cause_in(told: &str) -> &str {
         told.trim_end_matches("; nothing was changed")
     }
@@ -171,13 +171,13 @@ impl Unavailable {
 /// The reply to a command's caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// By a partition.
+    /// A partition's reply.
     Partition(Reply),
-    /// By the catalog.
+    /// The catalog's reply.
     Catalog(Box<catalog::Reply>),
 }
 
-/// What a held request or read ends with.
+/// The final result of a request or query.
 #[derive(Debug)]
 pub enum Settled {
     /// The outcome of a [`Request`], committed.
@@ -203,17 +203,16 @@ pub enum Event {
         /// Identifies the waiting caller.
         ticket: Ticket,
     },
-    /// Another replica of this group says something.
+    /// A Raft message from another replica of this group.
     Received {
-        /// The replica.
+        /// The sending replica.
         from: u64,
         /// A message of `replication::wire`.
         bytes: Bytes,
     },
-    /// One tick of the group's clock, at this time of the process, which never jumps. They come as often as
-    /// [`super::core::Partition::pace`] says.
+    /// A Raft tick, with the monotonic time. [`super::core::Partition::pace`] sets the rate.
     Ticked(Duration),
-    /// A node came or went, and may have led the group.
+    /// A node that may have led the group connected or disconnected.
     Stirred,
     /// The records of this output, and of all before it, are durable.
     Persisted {
@@ -225,34 +224,35 @@ pub enum Event {
         /// The index.
         upto: u64,
     },
-    /// Who should take part in the group; the leader sees to it, a step with each tick.
+    /// The desired membership. The leader converges on it, one step per tick.
     Wanted(MembersWanted),
     /// The hub's owner, as last known to this node.
     OwnedBy(Owner),
-    /// Hand leadership over, if this replica has it.
+    /// Transfers leadership, if this replica is the leader.
     HandOver {
-        /// To the first of these that votes and has most of the log. It should be up: meanwhile nothing is
-        /// proposed.
+        /// Candidates. The target is the first voter among them that is nearly caught up. It should be reachable,
+        /// because nothing is proposed during the transfer.
         to: Vec<u64>,
     },
-    /// A leader is to keep still until another leads, for [`super::replica::ASIDE_TICKS`] at most. It sends no heartbeats
-    /// and gives up no hand-over meanwhile: over slow links its heir gets all that it lacks, or the others elect.
+    /// Pauses a leader until another replica leads, for at most [`super::replica::ASIDE_TICKS`]. It sends no heartbeats
+    /// and aborts no leadership transfer, so that on a slow link either the target catches up or the others hold an
+    /// election.
     StepAside,
-    /// Another replica's rows are here, whole, in a file beside this replica's. Not to come while
+    /// A complete snapshot is staged beside this replica's table file. Must not be sent while
     /// [`super::core::Partition::is_replaced`].
     Brought {
-        /// The file; its position is that of the rows.
+        /// The staged file, which records the snapshot's position.
         tables: Arc<storage::Tables>,
-        /// Who took part in the group as of that position.
+        /// The membership at that position.
         members: replication::Membership,
     },
-    /// Nothing happened, but the time the core asked for has come.
+    /// The requested wake-up time has come.
     Woke,
-    /// It is another time than was thought, maybe an earlier one.
+    /// The clock was corrected, possibly backwards.
     TimeSet,
     /// The disk has become full, or has space again.
     DiskFull(bool),
-    /// The node has stalled, or goes on again (`node::cluster::watchdog`).
+    /// The node has stalled or resumed (`node::cluster::watchdog`).
     Stalled(bool),
     /// The matcher dropped offers and has capacity again: offer everything outstanding.
     Refill,
@@ -260,19 +260,19 @@ pub enum Event {
     StoreDeferred,
     /// The WAL or the tables have failed permanently.
     Failed {
-        /// What happened.
+        /// The error.
         why: String,
     },
     /// A reader found this replica's rows corrupt.
     Damaged {
-        /// What was found.
+        /// A description of the corruption.
         why: String,
     },
 }
 
 impl Event {
-    /// Whether it brings work that others may pass: commands and a leader's entries. Votes, heartbeats and the fence
-    /// of a new owner wait for nothing.
+    /// Whether other events may overtake this one, as with commands and a leader's entries. Votes, heartbeats and a new
+    /// owner's fence are never delayed.
     pub(super) fn can_wait(&self) -> bool {
         match self {
             Self::Asked { request, .. } => request.raises().is_none(),
@@ -281,7 +281,7 @@ impl Event {
         }
     }
 
-    /// [`Self::Asked`], whose request is in a box: it is twice as large as any other event.
+    /// Builds [`Self::Asked`]. The request is boxed because it is twice as large as any other event.
     pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
         Self::Asked { request: Box::new(request), ticket }
     }
@@ -290,13 +290,13 @@ impl Event {
 /// Records for the WAL.
 #[derive(Debug)]
 pub struct LogOutput {
-    /// To give back in [`Event::Persisted`].
+    /// Returned in [`Event::Persisted`].
     pub number: u64,
-    /// What to write.
+    /// The records to append.
     pub records: Vec<storage::Record>,
     /// Whether to start a commit now, rather than wait for the next one.
     pub urgent: bool,
-    /// What makes it durable.
+    /// The sync level that the records need.
     pub proof: replication::SyncLevel,
 }
 
@@ -305,11 +305,11 @@ pub struct LogOutput {
 pub struct StoreOutput {
     /// Rows and the applied position.
     pub batch: storage::tables::Batch,
-    /// To give back in [`Event::Stored`].
+    /// Returned in [`Event::Stored`].
     pub upto: u64,
 }
 
-/// An effect whose time has come, for the shell to perform in order.
+/// A released effect. The driver performs effects in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Perform {
     /// Offer an orchestrator turn to workers.
@@ -338,32 +338,32 @@ pub enum Perform {
     TurnEnded(InstanceId, Ended),
     /// An activity's completion was applied.
     ActivityEnded(ActivityKey, Ended),
-    /// Give a partition of the same hub a part of a large payload that messages will name.
+    /// Send part of a large payload to a partition of the same hub, ahead of the messages that reference it.
     Provide {
         /// The receiver.
         to: PartitionId,
         /// The part.
         part: StorePayload,
     },
-    /// Hand messages to a partition of the same hub.
+    /// Send messages to a partition of the same hub.
     Deliver {
         /// The receiver.
         to: PartitionId,
         /// The page of messages to deliver.
         messages: ReceiveMessages,
     },
-    /// Tell a partition of the same hub what has arrived durably.
+    /// Acknowledge durably received messages to a partition of the same hub.
     Acknowledge {
         /// The sender.
         to: PartitionId,
-        /// Up to and including.
+        /// The highest acknowledged sequence number.
         upto: u64,
     },
-    /// Wake those who wait on an instance; its status now, or `None` where it was removed.
+    /// Wake an instance's waiters with its current status, or `None` if it was removed.
     InstanceChanged(InstanceId, Option<StatusName>),
     /// The leader has ended this instance, since no worker confirmed its termination in time.
     TerminationForced(String),
-    /// An entity or a schedule has started nothing, since this id is in use.
+    /// A start by an entity or schedule was dropped, because this id is in use.
     StartDropped(InstanceId),
     /// The schedule of this name has changed, and this is its next tick.
     ScheduleMoved(String, Option<Timestamp>),
@@ -376,33 +376,32 @@ pub enum Perform {
     },
     /// Leadership began: offers will come.
     Leading(Epoch),
-    /// The log says who owns the partition from here on: turns and batches that were handed out before
-    /// do not count any more.
+    /// The log records a new owner, which invalidates the turns and batches dispatched earlier.
     OwnedBy(Owner),
     /// Leadership ended: forget every offer of this partition.
     LeadingEnded,
 }
 
-/// Everything one or more steps produced, in the order it must be dealt with.
+/// The outputs of one or more steps, in the order in which they must be handled.
 #[derive(Debug, Default)]
 pub struct Outputs {
     /// For the WAL, in order.
     pub log: Vec<LogOutput>,
-    /// Records that were to ride along have waited long enough: start a commit.
+    /// Deferred records have reached their deadline: start a commit.
     pub flush: bool,
-    /// To other replicas, at once.
+    /// Raft messages, to be sent immediately.
     pub messages: Vec<(u64, Bytes)>,
     /// Effects to perform, in order.
     pub perform: Vec<Perform>,
     /// Replies and query results, by ticket.
     pub settled: Vec<(Ticket, Settled)>,
-    /// Replicas that entries cannot bring up to date: each needs the rows as they are in the tables now.
-    /// Said again with each tick until they have come.
+    /// Replicas that the log cannot catch up, which need a snapshot of the current tables. Repeated on each tick until
+    /// it has arrived.
     pub behind: Vec<u64>,
-    /// The file of [`Event::Brought`] has to take the place of this replica's, before anything else
-    /// is written. The index of the last entry in it.
+    /// The last index of the snapshot from [`Event::Brought`], which must replace this replica's table file before
+    /// anything else is written.
     pub replaced: Option<u64>,
-    /// For the tables; the next comes only after [`Event::Stored`].
+    /// A checkpoint. The next one follows only after [`Event::Stored`].
     pub store: Option<StoreOutput>,
     /// When to send [`Event::Woke`] at the latest, by the same clock as `now`.
     pub wake_at: Option<Timestamp>,

@@ -3,7 +3,7 @@
 //! Each is written at the line it breaks, behind `active("its-name")`, which is always false
 //! in a release build.
 
-/// The seeded bugs of the partition core, of what other nodes are told and believed, and of queued writes.
+/// The seeded bugs of the partition core, peer communication and queued writes.
 pub const ALL: &[&str] = &[
     "reply-before-commit",
     "activity-offered-before-commit",

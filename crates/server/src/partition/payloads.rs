@@ -19,8 +19,8 @@ pub struct Apart {
     pub keep: Duration,
 }
 
-/// What a part leaves free for its key and checksum. Pages of the tables are as large as a power of two, so with one
-/// byte too many it would take twice its size on disk.
+/// Space reserved for a part's key and checksum. Table page sizes are powers of two, so one excess byte would double
+/// the part's size on disk.
 const PAGE_HEAD_BYTES: usize = 1 << 10;
 
 impl Default for Apart {
@@ -48,7 +48,7 @@ impl Payload {
         Self { reference: Reference { hash, bytes }, content }
     }
 
-    /// How many bytes it has.
+    /// The payload's size.
     pub fn bytes(&self) -> usize {
         self.content.len()
     }
@@ -74,7 +74,7 @@ pub(crate) fn part_of(reference: Reference, offset: usize, part: Bytes, apart: A
     }
 }
 
-/// Takes the large payloads out of a command, each content once.
+/// Extracts a command's large payloads, deduplicated by content.
 pub fn take_out(command: &mut Command, apart: Apart) -> Vec<Payload> {
     let mut taken: Vec<Payload> = Vec::new();
     let mut known = BTreeSet::new();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_text_goes_in_parts_and_a_small_one_stays() {
+    fn a_large_payload_is_split_into_parts_and_a_small_one_stays_inline() {
         let apart = Apart { above_bytes: 100, part_bytes: 40, ..Apart::default() };
         let mut small = raise(&"x".repeat(100));
         assert_eq!(take_out(&mut small, apart), []);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_send_a_reference_to_what_is_not_theirs() {
+    fn a_caller_cannot_forge_a_payload_reference() {
         let foreign = Payload::of("a secret of another instance".to_owned()).reference.to_text();
         let mut command = raise(&foreign);
         let taken = take_out(&mut command, Apart::default());

@@ -22,7 +22,7 @@ use crate::dispatch::{Ended, Work};
 pub(crate) const PURGE_FILTER_SINCE: u32 = 3;
 /// The first edition in which a signal keeps its trace context.
 const SIGNAL_TRACE_SINCE: u32 = 4;
-/// The first edition in which a lock request stays behind what its orchestration has sent before.
+/// The first edition in which a lock request is ordered after its orchestration's earlier messages.
 const LOCK_WAY_SINCE: u32 = 4;
 
 impl Partition {
@@ -74,8 +74,8 @@ impl Partition {
         }
     }
 
-    /// Before the log: applies the command where it will stand, then proposes it. Should it not get
-    /// that place, the working set goes: what it holds is only a cache until it is written out.
+    /// Applies the command at the next log position, then proposes it. If the proposal is refused, the working set is
+    /// discarded, which is safe because its changes have not reached the overlay.
     pub(super) fn propose(
         &mut self,
         request: Request,
@@ -86,7 +86,7 @@ impl Partition {
         self.propose_for(request, &[ticket], now, outputs)
     }
 
-    /// [`Self::propose`] for those who wait for its replies, in order.
+    /// Like [`Self::propose`], with one ticket per reply, in order.
     pub(super) fn propose_for(
         &mut self,
         mut request: Request,
@@ -99,7 +99,7 @@ impl Partition {
         }
         let answers = request.answers();
         let (acknowledged, raised) = (request.acknowledges(), request.raises());
-        // An activity whose outcome is refused runs again, and without turns there are no new ones.
+        // Refusing an activity's result would rerun it, and no new activities start while turns are refused.
         let can_wait = raised.is_none() && !matches!(answers.first(), Some(Work::Activity { .. }));
         if can_wait && self.group.waits_for_a_voter() {
             self.put_off(tickets, &Unavailable::NotLeading, now, outputs);
@@ -173,7 +173,7 @@ impl Partition {
         refuse(tickets, why, outputs);
     }
 
-    /// Applies an entry at its place, loading what it touches.
+    /// Applies an entry at position `id`, loading the rows that it needs.
     pub(super) fn apply_at(&mut self, id: LogId, entry: &Entry) -> Result<Applied, Halt> {
         let applied = loop {
             match self.machine.try_apply(&mut self.rows, id, entry) {
@@ -259,8 +259,8 @@ impl Partition {
         }
     }
 
-    /// Whether what a leader has proposed waits for company: others are sent entries as often as the disk is, not
-    /// one by one. What they have made committed does not wait, nor does anything for longer than a tick.
+    /// Whether a leader holds new proposals, so that followers get entries in the same batches as the disk. An advanced
+    /// commit index ends the hold, as does the next tick.
     pub(super) fn gathers(&self) -> bool {
         self.persisted() < self.awaited
             && self.leader.is_some()
@@ -271,7 +271,7 @@ impl Partition {
 
     pub(super) fn release(&mut self, outputs: &mut Outputs) -> Result<(), Halt> {
         let committed = self.committed.index;
-        // What is committed together travels together: each page costs both partitions an entry.
+        // Messages that commit together are sent together, because each page costs both partitions an entry.
         let mut sends = BTreeMap::new();
         while let Some(held) = self.leader.as_mut().and_then(|leader| leader.release(committed)) {
             match held {
@@ -287,9 +287,8 @@ impl Partition {
     }
 }
 
-/// An older node would keep a signal without its trace context, and have other rows. Messages stay
-/// as they are: one that has a context comes from a partition that knows that there is no such
-/// node.
+/// An older node would store a signal without its trace context, and its rows would diverge. Messages are unchanged:
+/// one with a context comes from a partition that knows that there is no such node.
 fn drop_signal_traces(request: &mut Request) {
     let drop_trace = |event: &mut HistoryEvent| {
         if let Some(EventKind::EntityOperationSignaled(signal)) = &mut event.kind {
@@ -327,7 +326,7 @@ fn ended(work: Work, reply: &Reply) -> Option<Perform> {
     let ended = match reply {
         Reply::Refused(Refusal::PayloadMissing) => return None,
         Reply::Done => Ended::Accepted,
-        // `Unchanged` repeats an answer that had counted before: what is out now may be the next turn.
+        // `Unchanged` is a duplicate of an accepted result. The current delivery may be the next turn.
         _ => Ended::Refused,
     };
     Some(match work {

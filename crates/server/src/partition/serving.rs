@@ -8,8 +8,7 @@ use platform::Clock;
 
 use super::mutants;
 
-/// Whether a node may act for its partitions now. Clones are the same; one that nobody made says
-/// yes forever.
+/// Whether a node may act for its partitions now. Clones share the deadline. The default never expires.
 #[derive(Debug, Clone, Default)]
 pub struct Serving(Option<Arc<Until>>);
 
@@ -26,8 +25,7 @@ impl Serving {
         Self(Some(Arc::new(Until { micros: AtomicU64::new(0), is_revoked: AtomicBool::new(false), clock })))
     }
 
-    /// Whether it may. Asked at the moment at which something leaves, since a process may stand still for long
-    /// between any two others.
+    /// Whether the lease is valid. Check it immediately before sending, because the process may pause at any point.
     pub fn lasts(&self) -> bool {
         self.0.as_ref().is_none_or(|until| {
             now(&*until.clock) < Duration::from_micros(until.micros.load(Ordering::Relaxed))
@@ -40,7 +38,7 @@ impl Serving {
         self.0.as_ref().inspect(|until| until.is_revoked.store(true, Ordering::Relaxed));
     }
 
-    /// It may until then, by the clock that it asks.
+    /// Extends the lease until `to`, on the clock of [`Self::now`].
     pub fn extend(&self, to: Duration) {
         if let Some(until) = &self.0 {
             until.micros.fetch_max(micros(to), Ordering::Relaxed);
@@ -48,7 +46,7 @@ impl Serving {
     }
 }
 
-/// The time that leases are counted in.
+/// The current time on the lease clock.
 pub fn now(clock: &dyn Clock) -> Duration {
     if mutants::active("node-lease-by-the-wall-clock") { clock.wall() } else { clock.monotonic() }
 }

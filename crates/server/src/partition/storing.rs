@@ -22,7 +22,7 @@ use super::replica::timeline::Timeline;
 
 impl Partition {
     pub(super) fn on_stored(&mut self, upto: u64) -> Result<(), Halt> {
-        // Here and not where it was stored: those may have been tables that a copy has replaced since.
+        // Checked here, because the checkpoint thread may have written tables that a snapshot has since replaced.
         self.tables.check_named()?;
         self.storing = Storing::Idle;
         self.stored = self.stored.max(upto);
@@ -39,13 +39,12 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether there is something that the tables lack. Of a witness they have the position alone.
+    /// Whether a checkpoint is needed. A witness's tables store only the position.
     pub(super) fn is_dirty(&self) -> bool {
         !self.overlay.is_empty() || (!self.keeps_rows() && self.committed.index > self.stored)
     }
 
-    /// Begins a checkpoint when enough has gathered: the committed changes, the applied position,
-    /// one transaction.
+    /// Starts a checkpoint if one is due. It writes the committed changes and the applied position in one transaction.
     pub(super) fn checkpoint(&mut self, now: Timestamp, outputs: &mut Outputs) {
         // A full witness can compact only up to its checkpoint.
         let is_too_much = self.change_share.hold(self.overlay.bytes()).is_some() || self.group.is_full();
@@ -55,7 +54,7 @@ impl Partition {
         }
         let due = self.dirty_since.get_or_insert(now).plus(self.tuning.checkpoint_age);
         let has_committed = self.overlay.has_committed() || !self.keeps_rows();
-        // Where there was no space, it is tried again after a while, however much there is.
+        // After running out of space, wait before retrying, however large the backlog is.
         let hurries = self.storing != Storing::Deferred && (is_too_much || is_wanted);
         let enough = (has_committed || is_wanted) && (hurries || now >= due);
         if self.storing == Storing::Busy || !enough {
@@ -82,8 +81,8 @@ impl Partition {
         }
     }
 
-    /// What a clean stop leaves for the tables, so that the next start has nothing to replay. The core must
-    /// not be stepped once this is stored.
+    /// The final checkpoint of a clean stop, which leaves nothing to replay. The core must not be stepped once it is
+    /// stored.
     pub fn last_store(&self) -> Option<StoreOutput> {
         let clean =
             self.halted.is_none() && self.storing != Storing::Busy && self.committed.index > self.stored;
@@ -96,20 +95,19 @@ impl Partition {
         !self.group.replica().is_witness()
     }
 
-    /// What another replica needs of the rows, as they are in the tables now. The log after them is kept for it.
+    /// A snapshot of the current tables for another replica. The log after it is retained for that replica.
     pub fn rows_for(&mut self, replica: u64) -> Result<Rows, Halt> {
         let rows = Rows::of(&self.tables)?;
         self.feed(Input::Carrying { to: ReplicaId(replica), upto: rows.applied().index })?;
         Ok(if ReplicaId(replica).is_witness() { rows.left_out() } else { rows })
     }
 
-    /// Whether another replica's rows are about to take the place of these.
+    /// Whether a snapshot is about to replace this replica's rows.
     pub fn is_replaced(&self) -> bool {
         self.brought.is_some()
     }
 
-    /// Names the replicas that need the rows; where the tables are too old for one, a checkpoint comes
-    /// first.
+    /// Reports the replicas that need a snapshot. If the tables are too old for one, a checkpoint comes first.
     pub(super) fn look_behind(&mut self, outputs: &mut Outputs) {
         for (replica, at_least) in self.group.wants_snapshot() {
             if at_least <= self.stored {
@@ -135,7 +133,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The log begins behind the rows that were brought: from now on they are the ones that count.
+    /// Switches to the received snapshot, after which the log now starts.
     pub(super) fn on_installed(&mut self, id: LogId, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(tables) = self.brought.take() else {
             return Err(Halt::Storage(format!("the log begins after {id}, but no snapshot was received")));

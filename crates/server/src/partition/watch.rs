@@ -9,7 +9,7 @@ use engine::id::{InstanceId, NodeId};
 use engine::partition::StatusName;
 use tokio::sync::Notify;
 
-/// Everybody who waits on some instance of one hub, here or through another node.
+/// The local and remote waiters on one hub's instances.
 #[derive(Debug, Clone)]
 pub struct Watchers(Arc<Shared>);
 
@@ -34,7 +34,7 @@ pub trait Away: Send + Sync + std::fmt::Debug {
 pub enum Until {
     /// Any change of the status.
     Changed,
-    /// A status that is final, or that the instance is gone.
+    /// A terminal status, or the instance's removal.
     Ended,
 }
 
@@ -56,11 +56,11 @@ struct Waiter {
 #[derive(Debug)]
 enum Who {
     Here(Arc<Notify>),
-    /// Those who wait on another node.
+    /// The waiters on another node.
     There(NodeId),
 }
 
-/// One who waits. Register first, then read the instance, then wait: a change in between is not lost.
+/// A registered waiter. Register, then read the instance, then wait, so that no change is missed.
 #[derive(Debug)]
 pub struct Watch {
     watchers: Watchers,
@@ -91,7 +91,7 @@ impl Watchers {
         Watch { watchers: self.clone(), instance: instance.clone(), notify }
     }
 
-    /// Registers those who wait on another node, instead of what it has said before.
+    /// Registers another node's watch, replacing its previous one.
     pub fn watch_from(&self, node: NodeId, instance: &InstanceId, until: Until) {
         let mut inside = self.lock();
         if inside.len() >= AWAY_MAX && !inside.contains_key(instance) {
@@ -125,7 +125,7 @@ impl Watchers {
         });
     }
 
-    /// These instances are led by others than before: those who wait here wait there, and read again.
+    /// Handles a leader change for these instances: local waiters register with the new leader and read again.
     pub fn moved(&self, which: impl Fn(&InstanceId) -> bool) {
         for (instance, waiting) in self.lock().iter().filter(|(instance, _)| which(instance)) {
             let all = || here(waiting).map(|(until, _)| until);
@@ -138,7 +138,7 @@ impl Watchers {
         }
     }
 
-    /// Wakes those who wait for this status of an instance; `None`: it is gone.
+    /// Wakes the waiters for this status of an instance. `None` means that it was removed.
     pub fn changed(&self, instance: &InstanceId, status: Option<StatusName>) {
         let ended = status.is_none_or(StatusName::is_terminal);
         let inside = self.lock();
@@ -151,26 +151,26 @@ impl Watchers {
         }
     }
 
-    /// Another node says that an instance has changed: wakes those who wait here.
+    /// Wakes local waiters after another node reported a change.
     pub fn wake(&self, instance: &InstanceId, ended: bool) {
         let inside = self.lock();
         let waiting = inside.get(instance).into_iter().flat_map(|waiting| here(waiting));
         waiting.filter(|(until, _)| ended || *until == Until::Changed).for_each(|(_, of)| of.notify_one());
     }
 
-    /// Wakes everybody here: a new leader may have missed changes.
+    /// Wakes all local waiters, because a new leader may have missed changes.
     pub fn changed_all(&self) {
         let inside = self.lock();
         inside.values().flat_map(|waiting| here(waiting)).for_each(|(_, notify)| notify.notify_one());
     }
 
-    /// How many wait.
+    /// The number of waiters.
     pub fn count(&self) -> usize {
         self.lock().values().map(Vec::len).sum()
     }
 }
 
-/// Those who wait here.
+/// The local waiters.
 fn here(waiting: &[Waiter]) -> impl Iterator<Item = (Until, &Notify)> {
     waiting.iter().filter_map(|waiter| match &waiter.who {
         Who::Here(notify) => Some((waiter.until, notify.as_ref())),
@@ -226,7 +226,7 @@ mod tests {
 
     use super::*;
 
-    /// What other nodes were told.
+    /// Records the notifications sent to other nodes.
     #[derive(Debug, Clone, Default)]
     struct Told(Arc<Mutex<Vec<String>>>);
 
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_the_end_is_woken_by_nothing_else() {
+    fn a_completion_waiter_is_not_woken_by_other_changes() {
         let watchers = Watchers::new(Told::default());
         let id = InstanceId::parse("order-1").expect("an id");
         let (change, end) = (watchers.watch(&id, Until::Changed), watchers.watch(&id, Until::Ended));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_that_leads_is_told_once_however_many_wait() {
+    fn the_leaders_node_gets_one_watch_for_any_number_of_waiters() {
         let told = Told::default();
         let watchers = Watchers::new(told.clone());
         let id = InstanceId::parse("a").expect("an id");
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_told_of_what_they_wait_for_until_they_are_gone() {
+    fn remote_waiters_are_notified_until_they_leave() {
         let told = Told::default();
         let watchers = Watchers::new(told.clone());
         let [a, b] = ["a", "b"].map(|id| InstanceId::parse(id).expect("an id"));

@@ -144,7 +144,7 @@ mod tests {
     use crate::transport::frame::{Frame, Work, WorkerGone};
     use crate::transport::links::Carrier;
 
-    /// Takes so many frames more; and whether it was cut.
+    /// A carrier that accepts a set number of frames and records whether it was cut.
     #[derive(Debug, Default)]
     struct Narrow(Mutex<(usize, Vec<u64>)>, AtomicBool);
 
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_sent_later_and_in_order() {
+    fn frames_that_do_not_fit_are_sent_later_in_order() {
         let narrow = Arc::new(Narrow::default());
         let post = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
         let gone = |worker| Kind::WorkerGone(WorkerGone { worker });

@@ -15,15 +15,16 @@ use super::hold;
 use super::route::Route;
 use crate::partition::messages::Unavailable;
 
-/// For one hub on one node. More than keep the runners busy, since far leaders make a call mostly wait.
+/// Concurrent calls per hub and node. This exceeds what saturates the runners, because calls to remote leaders mostly
+/// wait.
 const AT_ONCE: usize = 16;
-/// How often a call that has a place looks whether it may be waiting for an election.
+/// How often a running call checks whether it may be waiting for an election.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What one such call asks together: each answer may take two round trips between regions.
+/// Concurrent queries within one call. Each may take two round trips between regions.
 const TOGETHER_MAX: usize = 64;
 
-/// The places that one hub has for such calls. Clones share them.
+/// One hub's permits for expensive calls. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Bulk {
     places: Arc<Semaphore>,
@@ -36,8 +37,8 @@ impl Bulk {
         Self { places: Arc::new(Semaphore::new(AT_ONCE)), routes }
     }
 
-    /// Does `work` in its turn; that must not wait for another place.
-    /// `Overloaded`: its turn did not come while calls are held, and nothing of it was begun.
+    /// Runs `work` under a permit; `work` must not wait for another. Returns `Overloaded` without starting it if no
+    /// permit is free within the hold time.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Unavailable> {
         let place = timeout_at(hold::until(), self.places.acquire()).await;
         let place = place.map_err(|_| Unavailable::Overloaded)?;
@@ -49,20 +50,20 @@ impl Bulk {
                 Err(_) => {}
             }
         }
-        // Others may need only partitions that are led, or look at what is here.
+        // Other calls may need only partitions that have a leader, or local reads.
         drop(place);
         Ok(work.await)
     }
 }
 
-/// Asks about many things whose answers are short, some at a time; the answers in order, or the first error.
+/// Runs many small queries in concurrent batches. Returns the results in order, or the first error.
 pub async fn each<T, A, E, Asked: Future<Output = Result<A, E>>>(
     items: impl IntoIterator<Item = T>,
     ask: impl Fn(T) -> Asked,
 ) -> Result<Vec<A>, E> {
     let (mut items, mut answers) = (items.into_iter(), Vec::new());
     loop {
-        // Each comes to its end, also where another fails: it may have several steps.
+        // Each runs to completion even if another fails, because it may have several steps.
         let some = join_all(items.by_ref().take(TOGETHER_MAX).map(&ask)).await;
         if some.is_empty() {
             return Ok(answers);
@@ -82,7 +83,7 @@ mod tests {
     use crate::peers::gateway::Gateway;
 
     #[tokio::test(start_paused = true)]
-    async fn one_call_too_many_waits_for_a_place_and_is_refused_in_the_end() {
+    async fn an_excess_call_waits_for_a_permit_and_is_eventually_rejected() {
         let bulk = Bulk::new(Arc::default());
         let mut running: Vec<_> = (0..AT_ONCE).map(|_| bulk.run(pending::<()>()).boxed()).collect();
         assert!(running.iter_mut().all(|call| call.now_or_never().is_none()));
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_that_may_wait_for_an_election_leave_their_places_to_others() {
+    async fn calls_that_may_wait_for_an_election_release_their_permits() {
         let bulk = Bulk::new([Gateway::alone("").route((HubId(1), PartitionId(0)))].into());
         tokio::select! {
             biased;
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn short_answers_share_round_trips() {
+    async fn small_queries_share_round_trips() {
         let far = |number| async move {
             let _over = timeout(Duration::from_secs(2), pending::<()>()).await;
             Ok::<_, Unavailable>(number)

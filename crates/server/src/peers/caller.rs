@@ -16,9 +16,9 @@ use crate::partition::messages::{Outcome, Query, QueryResult, Unavailable};
 use crate::transport::frame::FRAME_BYTES_MAX;
 use crate::transport::frame::{Call, Kind, Told};
 
-/// What may be told of one call, with room for what goes around it.
+/// The maximum reply size, leaving space for framing.
 const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
-/// An answer that waits for room in a full session: as many as may be asked for take a quarter of what `post` keeps.
+/// The largest result buffered on a full session. All admitted queries together then use a quarter of the send backlog.
 const KEPT_BYTES_MAX: usize = 256;
 
 /// The reply handle of a peer's call.
@@ -27,9 +27,9 @@ pub(super) struct Caller {
     post: Arc<SendBacklog>,
     node: NodeId,
     call: u64,
-    /// What it is told where nobody knows; `None`: it was told already.
+    /// The reply for an unknown outcome; `None` once a reply was sent.
     unknown: Option<Bytes>,
-    /// The hand-out that the call answers.
+    /// The delivery that the call completes.
     answers: Option<(Dispatch, Token)>,
     span: Option<CommandSpan>,
 }
@@ -49,7 +49,7 @@ impl Caller {
         Self { post: Arc::clone(post), node, call: call.call, unknown: Some(unknown), answers, span }
     }
 
-    /// Whom the answer to this question is told.
+    /// Converts this into the reply handle for a query.
     pub(super) fn asking(self, question: &Query) -> Box<dyn Tells<QueryResult>> {
         if question.bytes_max().is_some() { Box::new(TakesTurns(self)) } else { Box::new(self) }
     }
@@ -68,7 +68,7 @@ impl Caller {
     }
 }
 
-/// What fits into a frame: large values of many things at once do not.
+/// Replaces a reply that exceeds the frame size, such as a page of large values, with an error.
 fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
     if said.len() <= TOLD_BYTES_MAX {
         return said;
@@ -88,7 +88,7 @@ impl Tells<Outcome> for Caller {
         } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))
             && let Some((dispatch, token)) = &self.answers
         {
-            // Its large texts may be brought again, or its gateway may give up, and nobody would hear of that.
+            // The gateway may upload the payloads again, or give up without notifying this node.
             dispatch.spoilt(token);
         }
         self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
@@ -120,7 +120,7 @@ impl Tells<QueryResult> for TakesTurns {
     }
 }
 
-/// A partition that goes without an answer: it may have happened or not.
+/// Reports an unknown outcome if the partition drops the call without a reply.
 impl Drop for Caller {
     fn drop(&mut self) {
         if let Some(unknown) = self.unknown.take() {
@@ -138,7 +138,7 @@ mod tests {
     use crate::transport::frame::Frame;
     use crate::transport::links::{Carrier, Lane, Links};
 
-    /// A session that takes nothing.
+    /// A session that rejects every frame.
     #[derive(Debug)]
     struct Full;
 
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_answers_that_are_not_quite_large_do_not_end_a_full_session() {
+    fn thousands_of_medium_sized_results_do_not_close_a_full_session() {
         let post = Arc::new(SendBacklog::new(Links::new(Arc::new(Full))));
         post.connected(NodeId(2));
         let events = vec![RecordedEvent { event: vec![0; 60_000].into(), visible: true }];

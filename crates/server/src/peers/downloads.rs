@@ -14,7 +14,7 @@ use crate::partition::messages::{Query, QueryResult, Unavailable};
 /// much before it closes a session.
 const BYTES_MAX: u32 = 20 << 20;
 
-/// The room that a node has for large answers.
+/// A node's byte budget for large query results.
 #[derive(Debug)]
 pub(crate) struct Downloads(Semaphore);
 
@@ -25,7 +25,8 @@ impl Default for Downloads {
 }
 
 impl Downloads {
-    /// Asks, and once more if the answer is large. `Overloaded`: its turn did not come while calls are held.
+    /// Runs a query, and repeats it with a reservation if the result is large. Returns `Overloaded` if none is
+    /// available within the hold time.
     pub(crate) async fn ask<Asking: Future<Output = Result<QueryResult, Unavailable>>>(
         &self,
         question: Query,
@@ -35,11 +36,11 @@ impl Downloads {
             Err(Unavailable::TooLarge { bytes, .. }) => u32::try_from(bytes).unwrap_or(u32::MAX),
             told => return told,
         };
-        // In a box: most answers are short.
+        // Boxed, because most results are small.
         Box::pin(async {
             let room = tokio::time::timeout_at(hold::until(), self.0.acquire_many(bytes.min(BYTES_MAX)));
             let _room = room.await.map_err(|_| Unavailable::Overloaded)?;
-            // At any length: a history that keeps growing would never fit.
+            // No size limit this time, or a growing history would never fit.
             hold::briefly(ask(question)).await
         })
         .await
@@ -58,7 +59,7 @@ mod tests {
     const ASKED: Query = Query::DueSchedules { after: None, limit: 1 };
 
     #[tokio::test]
-    async fn large_answers_wait_for_room_and_short_ones_for_nothing() {
+    async fn large_results_wait_for_budget_and_small_ones_do_not() {
         let (downloads, coming) = (Downloads::default(), &Cell::new(0));
         let large = |question: Query| async move {
             if let Some(bytes_max) = question.bytes_max() {

@@ -39,7 +39,7 @@ use crate::transport::links::{FrameHandler, Links, Peer};
 #[derive(Debug)]
 pub struct Gateway {
     me: NodeId,
-    /// Where it is; its workers are there too.
+    /// The site of this node and its workers.
     site: String,
     post: Arc<SendBacklog>,
     routing: Routing,
@@ -53,20 +53,20 @@ pub struct Gateway {
     /// The node lease and the disk-full gauge, once the node has provided them.
     able: OnceLock<(Serving, Gauge)>,
     here: Mutex<BTreeMap<Key, u32>>,
-    /// Whether others say that this node was removed.
+    /// Whether peers report that this node was removed.
     removed: watch::Sender<bool>,
-    /// Hears what is between replicas and of the catalog.
+    /// Handles replication and catalog frames.
     replicas: OnceLock<Arc<dyn FrameHandler>>,
 }
 
-/// What others may ask of.
+/// The catalog and hubs that peers may call.
 #[derive(Debug, Default)]
 struct Served {
     catalog: Option<(Route, Admission)>,
     hubs: BTreeMap<HubId, Arc<ServedHub>>,
 }
 
-/// What a call is about.
+/// The partition that a call addresses.
 struct Target {
     route: Route,
     admission: Admission,
@@ -75,7 +75,7 @@ struct Target {
 }
 
 impl Gateway {
-    /// Of node `me` at `site`, which reaches others over `links`. `entropy` tells this process from others.
+    /// Creates the gateway of node `me` at `site`. `entropy` distinguishes this process from others.
     pub fn new(me: NodeId, site: &str, links: Links, entropy: &dyn Entropy) -> Arc<Self> {
         Self::with(me, site, links, (RequestIds::new(me, entropy), PendingCalls::new(entropy)))
     }
@@ -105,27 +105,27 @@ impl Gateway {
         })
     }
 
-    /// Of a node without others, at `site`.
+    /// Creates the gateway of a single-node deployment at `site`.
     pub fn alone(site: &str) -> Arc<Self> {
         Self::with(NodeId(1), site, Links::none(), (RequestIds::default(), PendingCalls::default()))
     }
 
-    /// Which node this is.
+    /// This node's id.
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// At which site it is; empty where nodes name none.
+    /// This node's site; empty if nodes have none.
     pub fn site(&self) -> &str {
         &self.site
     }
 
-    /// The way to other nodes.
+    /// The links to other nodes.
     pub fn links(&self) -> &Links {
         self.post.links()
     }
 
-    /// What all nodes know.
+    /// The cluster version.
     pub fn agreed(&self) -> &Agreed {
         self.links().agreed()
     }
@@ -148,66 +148,66 @@ impl Gateway {
         &self.downloads
     }
 
-    /// Whether there can be no other nodes.
+    /// Whether this is a single-node deployment.
     pub(super) fn is_alone(&self) -> bool {
         !self.links().are_some()
     }
 
-    /// Whether any other node is reached now.
+    /// Whether any other node is reachable.
     pub(crate) fn reaches_others(&self) -> bool {
         self.post.has_sessions()
     }
 
-    /// What says whether this node may act for its partitions, and whether its disk is full. The first ones count.
+    /// Sets the node lease and the disk-full gauge. Only the first call has an effect.
     pub(crate) fn serves_while(&self, serving: Serving, disk_full: Gauge) {
         drop(self.able.set((serving, disk_full)));
     }
 
-    /// Whether it may now.
+    /// Whether the node lease is valid.
     pub(crate) fn serves(&self) -> bool {
         self.able.get().is_none_or(|(serving, _)| serving.lasts())
     }
 
-    /// Whether a partition has a replica here, and the disk takes nothing more: it would lead if others had no more
-    /// room either.
+    /// Whether a partition has a local replica and the disk is full. That replica would lead if the other disks were
+    /// full too.
     pub(super) fn is_full(&self, key: Key) -> bool {
         let disk_full = self.able.get().is_some_and(|(_, disk_full)| disk_full.get() != 0);
         disk_full && self.here().contains_key(&key)
     }
 
-    /// How many replicas of each partition are here: two, while one takes the place of another.
+    /// The number of local replicas of each partition: two while one replaces another.
     pub(super) fn here(&self) -> MutexGuard<'_, BTreeMap<Key, u32>> {
         self.here.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who hears `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `FrameHandler`, `Hold`, leases and `Leaving`, and each session's begin and end after
-    /// this has. The first one counts.
+    /// Sets the handler for `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `Hears`, `Hold`, lease and lineage frames. It
+    /// also gets `Leads`, `Leaving` and session events, after the gateway. Only the first call has an effect.
     pub fn set_replicas(&self, replicas: Arc<dyn FrameHandler>) {
         drop(self.replicas.set(replicas));
     }
 
-    /// The way to a partition.
+    /// The route to a partition's leader.
     pub fn route(self: &Arc<Self>, key: Key) -> Route {
         Route::new(key, self.routing.of(key), Arc::clone(self))
     }
 
-    /// Others may ask the catalog through this node.
+    /// Starts serving peers' calls to the catalog.
     pub(crate) fn serve_catalog(&self, route: Route, admission: Admission) {
         self.served.write().unwrap_or_else(PoisonError::into_inner).catalog = Some((route, admission));
     }
 
-    /// Others may ask a hub's partitions through this node.
+    /// Starts serving peers' calls to a hub's partitions.
     pub(crate) fn serve_hub(&self, hub: Arc<ServedHub>) {
         self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.insert(hub.id, hub);
     }
 
-    /// A hub that was closed takes workers again, those of other nodes too.
+    /// Makes a closed hub accept local and remote workers again.
     pub fn reopen_hub(&self, hub: &ServedHub) {
         hub.dispatch().reopen();
         self.desk.reopened(hub, &self.post);
     }
 
-    /// Others may not ask a hub through this node any more.
+    /// Stops serving peers' calls to a hub.
     pub(crate) fn close_hub(&self, hub: HubId) {
         self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.remove(&hub);
     }
@@ -218,7 +218,7 @@ impl Gateway {
         self.routing.forget(hub);
     }
 
-    /// Nobody is served any more.
+    /// Stops serving all calls.
     pub(crate) fn close(&self) {
         *self.served.write().unwrap_or_else(PoisonError::into_inner) = Served::default();
     }
@@ -228,12 +228,12 @@ impl Gateway {
         self.served.read().unwrap_or_else(PoisonError::into_inner).hubs.get(&hub).cloned()
     }
 
-    /// Sends a frame, now or when there is room. It is gone with the session.
+    /// Sends or buffers a frame. It is lost if the session ends.
     pub(crate) fn send(&self, to: NodeId, kind: Kind) {
         self.post.send(to, kind);
     }
 
-    /// Told while frames wait for room, or work for a time.
+    /// Notified while frames are buffered or dispatch has a pending deadline.
     pub fn alarm(&self) -> Arc<Notify> {
         Arc::clone(&self.post.alarm)
     }
@@ -279,8 +279,8 @@ impl Gateway {
         }
     }
 
-    /// An answer came through a node. Its worker may be connected to another, behind a load balancer: there it has a
-    /// slot again.
+    /// Handles a response that arrived through `node`. Behind a load balancer its worker may be connected to another
+    /// node, which must free the slot.
     fn came_through(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
         let limiter = self.desk.answered(token).filter(|_| dispatch.has_timeouts());
         // Each node sees only its own deliveries, and would take time in the worker's queue for running time.
@@ -297,7 +297,7 @@ impl Gateway {
         }
     }
 
-    /// Divides the slots of a hub's workers among those who lead its partitions now.
+    /// Divides the slots of a hub's workers among the current leaders of its partitions.
     pub(super) fn divide(&self, hub: HubId) {
         if !self.is_alone() {
             let served = self.hub(hub);
@@ -319,7 +319,7 @@ impl Gateway {
         self.desk.pace(worker, &self.post);
     }
 
-    /// Others lead than before, or nobody does.
+    /// Handles a change or loss of these partitions' leaders.
     fn moved(&self, keys: &[Key]) {
         hubs_of(keys).into_iter().for_each(|hub| self.divide(hub));
         for (hub, partition) in keys {
@@ -356,7 +356,7 @@ impl Gateway {
         }
     }
 
-    /// Says what is led here to a node that has just come. What ended while it was said is said again.
+    /// Announces local leaderships to a new peer, then retracts those that ended meanwhile.
     fn introduce(&self, node: NodeId) {
         let said = self.routing.led_here();
         for (key, rank) in &said {
@@ -380,14 +380,14 @@ impl Gateway {
         Some(Target { route, admission: hub.admission.clone(), dispatch })
     }
 
-    /// Hears a frame's edition. Until that is noted here, nothing is taken that could get into the log or the tables.
+    /// Records a frame's edition. Until it is persisted, rejects frames that could reach the WAL or the tables.
     fn can_keep(&self, frame: &Frame) -> bool {
         self.agreed().hear(frame.agreed);
         frame.agreed <= self.agreed().edition()
             || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_) | Kind::NodeCall(_)))
     }
 
-    /// Another node asks something of a partition.
+    /// Handles a peer's call to a partition.
     fn called(&self, from: NodeId, call: &Call) {
         let target = self.target(HubId(call.hub), PartitionId(call.partition));
         let home = target.and_then(|target| Some((target.route.at_home(Address::clone)?, target)));
@@ -404,7 +404,7 @@ impl Gateway {
         }
     }
 
-    /// Gives a call to the partition, which answers it itself.
+    /// Passes a call to the partition, which replies directly.
     fn pass_on(
         &self,
         from: NodeId,
@@ -439,7 +439,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// A node is not heard any more.
+    /// Handles a node becoming unreachable.
     fn is_lost(&self, node: NodeId) {
         self.post.lost(node);
         let led = self.routing.lost(node);
@@ -475,7 +475,7 @@ impl Gateway {
         }
     }
 
-    /// Whether a node may have this node do something.
+    /// Whether a peer is authorised to relay requests to this node.
     fn may(from: NodeId) -> bool {
         authorize(&Principal::Node(from), Action::Relay, Resource::Node).is_ok()
     }
@@ -484,7 +484,7 @@ impl Gateway {
 impl FrameHandler for Gateway {
     fn connected(&self, peer: Peer) {
         if !self.routing.connected(peer.node) {
-            // Its process is another one, or the end of the last session was not heard.
+            // The peer has restarted, or the end of its last session was missed.
             self.is_lost(peer.node);
             self.routing.connected(peer.node);
         }
@@ -554,7 +554,7 @@ impl FrameHandler for Gateway {
             ) => {
                 self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
             }
-            // Of a later version.
+            // A frame from a later version.
             None => {}
         }
     }

@@ -9,39 +9,39 @@ use tokio::time::Instant;
 
 /// How long a call waits for a partition to have a leader.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(15);
-/// A call that is sent again has to arrive while its first time is remembered.
+/// A retry must arrive within the deduplication window.
 const REPEAT_MAX: Duration = Duration::from_secs(CALL_WINDOW_SECONDS * 3 / 4);
-/// So long before its deadline a caller is told whether anything was changed, which the deadline would leave open.
+/// A call fails this long before its deadline, so that the caller learns whether anything was changed.
 const EARLIER: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     static DEADLINE: Instant;
 }
 
-/// Does something for a caller who waits so long.
+/// Runs a future under the caller's deadline.
 pub fn within<T>(deadline: Duration, does: impl Future<Output = T>) -> impl Future<Output = T> {
     DEADLINE.scope(now() + deadline, does)
 }
 
-/// Does something that keeps from others what they need, so that a long deadline counts only as far as a repeat.
+/// Runs a future that holds a shared resource, capping the deadline at the retry window.
 pub(crate) fn briefly<T>(does: impl Future<Output = T>) -> impl Future<Output = T> {
     let deadline = DEADLINE.try_with(|deadline| *deadline).unwrap_or_else(|_| now());
     DEADLINE.scope(deadline.min(repeat_until()), does)
 }
 
-/// Until when what the caller of this task asks now is held. A deadline that is near ends the call by itself.
+/// How long the current task's requests may wait for a leader. A nearer deadline cancels the call anyway.
 pub(crate) fn until() -> Instant {
     let now = now();
     let left = DEADLINE.try_with(|deadline| deadline.duration_since(now)).unwrap_or_default();
     now + left.saturating_sub(EARLIER).max(LEADER_WAIT)
 }
 
-/// Until when what is sent now may be sent again, should nobody know what came of it.
+/// The latest time to retry a request that is sent now, if its outcome is unknown.
 pub(super) fn repeat_until() -> Instant {
     now() + REPEAT_MAX
 }
 
-/// Whether a hold is over. A timer says so only after what it waits for has had another turn.
+/// Whether a hold has expired. A timeout would report that only after polling its future once more.
 pub(super) fn is_over(until: Instant) -> bool {
     until <= now()
 }
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_holds_room_is_not_held_for_an_hour() {
+    async fn a_call_that_holds_a_shared_resource_has_a_capped_hold() {
         let until = within(Duration::from_secs(3_600), async { briefly(async { until() }).await }).await;
         assert!(until <= repeat_until());
     }

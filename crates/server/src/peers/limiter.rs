@@ -189,7 +189,7 @@ impl WorkerLimiter {
         self.lock().is_behind
     }
 
-    /// Whether the worker has nothing, and nothing waits for it.
+    /// Whether the worker has no in-flight or waiting items.
     pub(super) fn is_empty(&self) -> bool {
         let inside = self.lock();
         let has_none = |kind| inside.used(kind) == 0;
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_is_behind_with_what_it_does_not_read_and_not_with_what_it_has_no_slot_for() {
+    fn a_worker_is_behind_on_unread_items_but_not_on_items_without_a_slot() {
         let gate = WorkerLimiter::new(slots(1));
         for hand_out in 1..=3 {
             assert!(gate.arrived(THERE, Some(&token(hand_out, 0)), vec![0; BACKLOG_BYTES_MAX].into()).0);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_has_no_more_than_its_slots_whoever_hands_out() {
+    fn the_slot_limit_holds_across_dispatching_nodes() {
         let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         let (first, second) = (token(1, 0), token(2, 1));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_went_elsewhere_is_noticed_with_the_next_item() {
+    fn a_response_through_another_node_is_detected_on_the_next_delivery() {
         let gate = WorkerLimiter::new(slots(1));
         gate.share(THERE, slots(1));
         arrives(&gate, THERE, &token(1, 0));
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_handed_out_holds_no_slot_when_it_leads_no_more() {
+    fn a_nodes_deliveries_release_their_slots_when_it_stops_leading() {
         let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         arrives(&gate, THERE, &token(1, 0));
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_handed_out_for_a_partition_holds_no_slot_when_another_node_leads_it() {
+    fn a_partitions_deliveries_release_their_slots_when_its_leader_changes() {
         let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         arrives(&gate, HERE, &token(1, 0));
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_a_partition_goes_when_another_node_leads_it() {
+    fn a_partitions_waiting_items_are_dropped_when_its_leader_changes() {
         let gate = WorkerLimiter::new(slots(1));
         arrives(&gate, THERE, &token(1, 0));
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [Out::from(&token(1, 0))]);
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_late_of_a_former_leader_takes_no_slot_nor_does_his_late_word() {
+    fn late_items_and_announcements_of_a_former_leader_take_no_slot() {
         let (gate, later) = (WorkerLimiter::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
         assert_eq!(gate.led_by(PartitionId(0), (later.into(), THERE)), []);
         assert!(!gate.arrived(HERE, Some(&token(1, 0)), Bytes::new()).0);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_goes_with_its_node() {
+    fn waiting_items_are_dropped_with_their_node() {
         let gate = WorkerLimiter::new(slots(1));
         [HERE, THERE].into_iter().for_each(|node| gate.share(node, slots(1)));
         let first = token(1, 0);
@@ -379,9 +379,9 @@ mod tests {
     }
     #[cfg(debug_assertions)]
     #[test]
-    fn the_seeded_bug_of_the_gate_is_found() {
+    fn the_seeded_limiter_bug_is_detected() {
         mutants::set(Some("worker-has-more-than-its-slots"));
-        let found = std::panic::catch_unwind(a_worker_has_no_more_than_its_slots_whoever_hands_out);
+        let found = std::panic::catch_unwind(the_slot_limit_holds_across_dispatching_nodes);
         mutants::set(None);
         assert!(found.is_err());
     }

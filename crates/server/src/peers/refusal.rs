@@ -2,27 +2,27 @@
 
 use crate::observe::codes::{self, Code};
 
-/// Why one node does not speak with another.
+/// Why one node rejects another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {text}", .code.id)]
 pub struct Refusal {
-    /// Its entry in the register of codes.
+    /// The error code.
     pub code: &'static Code,
-    /// What is wrong, with the values in it.
+    /// The error message, including the specific values.
     pub text: String,
 }
 
-/// Characters of another node's text that are kept.
+/// Maximum characters retained of a peer's message.
 const TEXT_MAX: usize = 300;
 
 impl Refusal {
-    /// With this code.
+    /// Creates a refusal with this code and message.
     pub fn new(code: &'static Code, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 
-    /// As another node told it. A code that this version does not know, and a text that is no line of
-    /// text, become something that is safe to log.
+    /// A refusal received from a peer. An unknown code, or a message that is not one line of text, is sanitised for
+    /// logging.
     pub(super) fn told(code: &str, text: &str) -> Self {
         let known = codes::find(code).filter(|known| known.id == code);
         let plain = text.chars().filter(|character| !character.is_control()).take(TEXT_MAX).collect();
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_node_says_is_made_safe_to_log() {
+    fn a_peers_refusal_is_sanitised_for_logging() {
         let told = Refusal::told("OL-5012", &format!("a\nb{}", "x".repeat(1_000)));
         assert_eq!(told.code, &codes::PEER_OTHER_CLUSTER);
         assert_eq!(told.text.len(), TEXT_MAX);

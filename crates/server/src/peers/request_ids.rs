@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn each_call_has_a_number_of_its_own_and_keeps_it() {
+    fn each_call_gets_a_unique_id_and_keeps_it() {
         let entropy = SimEntropy::new(1);
         let (first, second) = (RequestIds::new(NodeId(3), &entropy), RequestIds::new(NodeId(3), &entropy));
         let mut ids = Vec::new();
@@ -88,20 +88,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_numbers_nothing() {
+    fn a_single_node_deployment_assigns_no_ids() {
         let mut command = event();
         assert!(!RequestIds::default().number(&mut command));
         assert_eq!(id(&mut command), None);
     }
 
     #[test]
-    fn what_a_leader_says_to_itself_is_not_sent_again() {
+    fn a_leaders_internal_commands_are_not_retried() {
         let numbering = RequestIds::new(NodeId(1), &SimEntropy::new(1));
         assert!(!numbering.number(&mut Command::FireTimers(FireTimers {})));
     }
 
     #[test]
-    fn a_start_needs_a_number_only_when_it_is_sent_again() {
+    fn a_start_needs_an_id_only_when_it_is_retried() {
         let numbering = RequestIds::new(NodeId(1), &SimEntropy::new(1));
         let start = StartOrchestration { execution: "e".repeat(32), ..StartOrchestration::default() };
         let mut command = Command::StartOrchestration(start);

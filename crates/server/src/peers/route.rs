@@ -28,40 +28,40 @@ use crate::partition::messages::{Event, Outcome, Query, QueryResult, Request, Un
 use crate::peers::hold::LEADER_WAIT;
 use crate::transport::frame;
 
-/// A lost leader is missed after two seconds at most, and then another is elected.
+/// Covers up to two seconds to detect a lost leader, plus the election.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
-/// A session that ends within so long may not have carried what it was given.
+/// A frame may have been lost if its session ends within this time.
 const SESSION_DOUBTED: Duration = Duration::from_secs(30);
-/// For so long an item that was given back waits until its leader is heard.
+/// How long an abandoned item waits for its leader to become reachable.
 const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
-/// How long a leader is waited for once another is known: it may know what came of a call, and the next does not.
+/// How long to wait for a replaced leader's reply. It may know a call's outcome, which its successor does not.
 const LAST_WORD_WAIT: Duration = Duration::from_secs(1);
 /// Delay before retrying a node that replied that it is not the leader.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// The way to one partition. Clones are the same way.
+/// A cloneable route to one partition's leader.
 #[derive(Debug, Clone)]
 pub struct Route {
     key: Key,
     leading: watch::Receiver<Leading>,
     gateway: Arc<Gateway>,
-    /// Why nobody will lead until the next start.
+    /// Why the partition will have no leader until a restart.
     halted: Arc<OnceLock<String>>,
 }
 
-/// What can be asked of a partition: a command or a question.
+/// A command or query for a partition.
 pub trait Asked: Clone + Send + Sync + 'static {
-    /// What it is answered with.
+    /// The reply type.
     type Told: Send + 'static;
-    /// What is known where an answer has been lost.
+    /// The error for a lost reply.
     const LOST: Unavailable;
 
     fn post(self: Box<Self>, address: &Address, waiting: Waiting<Self::Told>);
     fn put(&self, call: &mut frame::Call);
     fn read(told: Bytes) -> Result<Result<Self::Told, Unavailable>, Malformed>;
-    /// To be called before it is asked. Whether asking it twice does nothing that once does not.
+    /// Whether it is safe to retry. Call this before the first attempt.
     fn may_repeat(&mut self, numbering: &RequestIds) -> bool;
-    /// It is asked again, and may have happened.
+    /// Marks it as the retry of an attempt that may have been applied.
     fn is_repeated(&mut self);
 }
 
@@ -119,7 +119,7 @@ impl Asked for Query {
     fn is_repeated(&mut self) {}
 }
 
-/// The hand-out that a command answers.
+/// The delivery that a command completes.
 #[derive(Debug, Clone, Copy)]
 pub struct Answered<'a> {
     pub dispatch: &'a Dispatch,
@@ -127,9 +127,9 @@ pub struct Answered<'a> {
 }
 
 enum Posted<A: Asked> {
-    /// To the local replica; where there are other nodes, with a copy to ask again.
+    /// Sent to the local replica. In a cluster, a copy is kept for retries.
     Here(oneshot::Receiver<Result<A::Told, Unavailable>>, Option<Box<A>>),
-    /// It does not lead.
+    /// Not sent, because this node is not the leader.
     Back(Box<A>),
 }
 
@@ -139,19 +139,20 @@ struct Going<'a, A> {
     asked: Box<A>,
     answered: Option<Answered<'a>>,
     may_repeat: bool,
-    /// When its caller is told that nobody leads.
+    /// When to stop waiting for a leader.
     held_until: Instant,
-    /// Counted from before it was sent and may have happened, however long the process has stood still since.
+    /// The retry deadline. It counts from before the attempt that may have been applied, so that a process pause cannot
+    /// extend it.
     repeat_until: Instant,
 }
 
 impl<A> Going<'_, A> {
-    /// When it is not sent any more.
+    /// The deadline for further attempts.
     fn until(&self, may_have_happened: bool) -> Instant {
         if may_have_happened { self.held_until.min(self.repeat_until) } else { self.held_until }
     }
 
-    /// Whether another leader may answer what this one has not.
+    /// Whether this error may be retried with another leader.
     fn goes_on(&self, why: &Unavailable) -> bool {
         match why {
             Unavailable::NotLeading | Unavailable::NotServing => true,
@@ -171,19 +172,20 @@ impl Route {
         Self { key, leading, gateway, halted: Arc::default() }
     }
 
-    /// The replica here has halted, or does not open. Where there can be no other, nobody is to wait for an election.
+    /// Records that the local replica has halted or failed to open. In a single-node deployment, calls then fail
+    /// instead of waiting for an election.
     pub(crate) fn halted_here(&self, why: &Halt) {
         if self.gateway.is_alone() {
             self.halted.get_or_init(|| why.to_string());
         }
     }
 
-    /// Whether it is of any use to ask.
+    /// Fails if the partition is known to have halted.
     pub(crate) fn check(&self) -> Result<(), Unavailable> {
         self.halted.get().map_or(Ok(()), |why| Err(Unavailable::Halted(why.clone())))
     }
 
-    /// Waits until this node leads, or does not. Without an end where that can never be.
+    /// Waits until local leadership equals `here`. Never returns if that cannot happen.
     pub(crate) async fn until_here(&self, here: bool) {
         let mut leading = self.leading.clone();
         let is = |leading: &Leading| matches!(leading, Leading::Here { .. }) == here;
@@ -197,13 +199,13 @@ impl Route {
         self.until_led_by(|leader| leader == node).await;
     }
 
-    /// Waits until another node than this one leads, for as long as an election may take.
+    /// Waits until a node other than `node` leads, for as long as an election may take.
     pub async fn await_other_than(&self, node: NodeId) {
         // The caller rechecks the leader whether or not this times out.
         let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
     }
 
-    /// Waits until one of those nodes leads.
+    /// Waits until a matching node leads.
     async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
         let (mut leading, me) = (self.leading.clone(), self.gateway.me());
         let is = |leading: &Leading| match leading {
@@ -216,7 +218,7 @@ impl Route {
         }
     }
 
-    /// Whether anybody leads that this node hears of.
+    /// Whether this node knows a reachable leader.
     pub fn is_led(&self) -> bool {
         !matches!(&*self.leading.borrow(), Leading::Nobody)
     }
@@ -239,7 +241,7 @@ impl Route {
         self.leads_within(LEADER_WAIT).await
     }
 
-    /// The same, at most so long.
+    /// Waits for a leader, for at most `patience`.
     pub(crate) async fn leads_within(&self, patience: Duration) -> Result<(), Unavailable> {
         let mut leading = self.leading.clone();
         let led = leading.wait_for(|leading| !matches!(leading, Leading::Nobody));
@@ -249,7 +251,7 @@ impl Route {
         }
     }
 
-    /// Gives the partition a command whose outcome nobody waits for. It may get lost.
+    /// Sends a command without waiting for its outcome. It may be lost.
     pub(crate) fn tell(&self, request: Request) {
         let node = match &*self.leading.borrow() {
             Leading::Nobody => return,
@@ -263,7 +265,7 @@ impl Route {
         self.gateway.send(node, frame::Kind::Call(call));
     }
 
-    /// Does something with the partition's address while it is led here.
+    /// Calls `with` on the partition's address, if the leader is local.
     pub(crate) fn at_home<T>(&self, with: impl FnOnce(&Address) -> T) -> Option<T> {
         match &*self.leading.borrow() {
             Leading::Here { address, .. } => Some(with(address)),
@@ -271,14 +273,14 @@ impl Route {
         }
     }
 
-    /// Asks, wherever the partition is led; answers once the outcome is committed.
+    /// Sends a command or query to the leader, and returns once the outcome is committed.
     pub fn ask<A: Asked>(
         &self,
         admission: &Admission,
         asked: A,
         answered: Option<Answered<'_>>,
     ) -> impl Future<Output = Result<A::Told, Unavailable>> + Send {
-        // It is posted in a box, and in one from here on those who wait carry less around.
+        // It is posted in a box anyway, and boxing early keeps the waiting futures small.
         self.ask_boxed(admission, Box::new(asked), answered)
     }
 
@@ -355,7 +357,7 @@ impl Route {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
             Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
-            // Nor does anybody else, so theirs are full too.
+            // No other replica leads either, so their disks are full too.
             Err(Unavailable::NotLeading) if self.gateway.is_full(self.key) => Err(Unavailable::DiskFull),
             told => told,
         }
@@ -371,7 +373,7 @@ impl Route {
         Ok(Posted::Here(told, copy))
     }
 
-    /// What the local replica says. If its runner goes away or stands still, it may be in the log or not.
+    /// Waits for the local replica's reply. If its runner stops or stalls, the outcome is unknown.
     async fn told_here<T>(
         &self,
         told: oneshot::Receiver<Result<T, Unavailable>>,
@@ -384,7 +386,8 @@ impl Route {
         told.and_then(Result::ok).unwrap_or(Err(lost))
     }
 
-    /// What a node's replica says; `None`: another leads, and it does not say so. Its node may be heard all the time.
+    /// Waits for the reply of a node's replica. `None` if it was replaced as leader without replying, which can happen
+    /// while its node stays reachable.
     async fn unless_replaced<T>(&self, node: NodeId, told: impl Future<Output = T>) -> Option<T> {
         let replaced = async {
             self.until_led_by(|leader| leader != node).await;
@@ -397,7 +400,7 @@ impl Route {
         }
     }
 
-    /// Asks until there is an answer. `unknown` is set while it may have happened and nobody knows.
+    /// Retries until there is a reply. `unknown` is set while an attempt may have been applied.
     async fn ask_until<A: Asked>(
         &self,
         mut going: Going<'_, A>,
@@ -441,7 +444,7 @@ impl Route {
                 Err(why) if going.goes_on(&why) => {}
                 told => return told,
             }
-            // It does not lead any more, or not yet, and may say so before it is known here.
+            // The node is not the leader, and its reply may arrive before the routing update.
             if let Ok(Err(_hub_is_gone)) = tokio::time::timeout(AGAIN, leading.changed()).await {
                 break;
             }
@@ -470,19 +473,19 @@ impl Route {
         })
     }
 
-    /// Gives an item back to the other node that leads; `false`: there is none.
+    /// Returns an item to the remote leader. `false` if there is none.
     pub(crate) fn gives_back(&self, Answered { dispatch, token }: Answered<'_>, spoilt: bool) -> bool {
         let token = || dispatch.sign(token);
         self.send_back(|back| frame::GivenBack { token: token(), spoilt, ..back })
     }
 
-    /// [`Self::gives_back`] of what its worker calls `name` and has not registered.
+    /// Like [`Self::gives_back`], for an item whose worker reported `name` as unregistered.
     pub(crate) fn gives_back_lacked(&self, Answered { dispatch, token }: Answered<'_>, name: &str) -> bool {
         let token = || dispatch.sign(token);
         self.send_back(|back| frame::GivenBack { token: token(), lacked: name.to_owned(), ..back })
     }
 
-    /// [`Self::gives_back`] of a turn whose worker has named no token.
+    /// Like [`Self::gives_back`], for a turn whose response had no token.
     pub(crate) fn gives_back_unnamed(&self, instance: &InstanceId) -> bool {
         self.send_back(|back| frame::GivenBack { instance: instance.as_str().to_owned(), ..back })
     }
@@ -496,7 +499,7 @@ impl Route {
             return false;
         };
         let back = back();
-        // Without a token a repeat could hit the next hand-out; a turn is called back in the end.
+        // Without a token a retry could hit the next delivery. The turn eventually times out anyway.
         if !back.token.is_empty() {
             self.send_back_again(back.clone());
         }
@@ -531,7 +534,7 @@ impl Route {
     }
 }
 
-/// Says of one local replica when it leads. Dropped, it leads no more.
+/// Announces one local replica's leadership. Dropping it announces the end.
 #[derive(Debug)]
 pub struct Lead {
     key: Key,
@@ -541,7 +544,7 @@ pub struct Lead {
 }
 
 impl Lead {
-    /// Of the replica that is reached at `address`.
+    /// Creates the announcer for the replica at `address`.
     pub fn new(key: Key, address: Address, gateway: Arc<Gateway>) -> Self {
         *gateway.here().entry(key).or_default() += 1;
         Self { key, address, gateway, rank: Cell::new(None) }

@@ -19,10 +19,10 @@ use crate::transport::frame::Leads;
 /// A partition of a hub; hub 0 is the catalog.
 pub type Key = (HubId, PartitionId);
 
-/// Partitions of which something is known. More are not taken from others.
+/// Maximum tracked partitions. Peers' announcements of further ones are ignored.
 const PARTITIONS_MAX: usize = 1 << 20;
 
-/// Where a leadership stands among those before and after it.
+/// Orders the leaderships of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     /// The group's lineage.
@@ -37,16 +37,16 @@ impl From<Epoch> for Rank {
     }
 }
 
-/// Who leads a partition.
+/// A partition's leader.
 #[derive(Debug, Clone)]
 pub enum Leading {
-    /// Nobody that this node hears of.
+    /// No reachable leader is known.
     Nobody,
     /// This node.
     Here {
         /// Lineage and term of this leadership.
         rank: Rank,
-        /// Where it is reached.
+        /// The local replica's address.
         address: Address,
     },
     /// A remote node.
@@ -64,20 +64,21 @@ enum Holder<H> {
 }
 
 impl<H> Holder<H> {
-    /// `None`: this one.
+    /// `None` for this node.
     fn node(&self) -> Option<NodeId> {
         if let Self::Node(node) = self { Some(*node) } else { None }
     }
 }
 
-/// What is known of one partition.
+/// The known leadership of one partition.
 ///
 /// Invariant: `highest` never falls, and `holder` and `rival` led in `highest`.
 #[derive(Debug, Clone)]
 struct Known<H> {
     highest: Rank,
     holder: Option<Holder<H>>,
-    /// A second one: either is an older copy that has elected itself. It counts when the first is gone.
+    /// A second leader of the same rank: one of the two was restored from an older copy and elected itself. It takes
+    /// over when the first is gone.
     rival: Option<NodeId>,
 }
 
@@ -110,7 +111,7 @@ impl<H> Known<H> {
         true
     }
 
-    /// The leadership of a node has ended, `None`: of this one; whether anybody led until then and does no more.
+    /// Records the end of a node's leadership (`None` for this node). Returns whether that removed the leader.
     fn ended(&mut self, node: Option<NodeId>, rank: Rank) -> bool {
         if rank <= self.highest {
             return rank == self.highest && self.without(node);
@@ -119,7 +120,7 @@ impl<H> Known<H> {
         self.holder.take().is_some()
     }
 
-    /// A node is not heard any more; whether it led.
+    /// Records a node as unreachable. Returns whether it was the leader.
     fn lost(&mut self, node: NodeId) -> bool {
         !mutants::active("lost-node-still-leads") && self.without(Some(node))
     }
@@ -163,16 +164,16 @@ impl Entry {
     }
 }
 
-/// Who leads partitions of a hub.
+/// The nodes that lead a hub's partitions.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
-    /// This node does.
+    /// Whether this node leads any.
     pub(super) here: bool,
-    /// The others.
+    /// The remote leaders.
     pub(super) nodes: BTreeSet<NodeId>,
 }
 
-/// The table. Its lock is held for its own steps only.
+/// The routing table. Its lock is held only within its own methods.
 #[derive(Debug, Default)]
 pub(super) struct Routing(Mutex<Inner>);
 
@@ -184,21 +185,21 @@ struct Inner {
 
 impl Routing {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Each step leaves the table whole.
+        // Each step leaves the table consistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known of a partition, now and later.
+    /// Subscribes to a partition's leader.
     pub(super) fn of(&self, key: Key) -> watch::Receiver<Leading> {
         self.lock().entries.entry(key).or_default().told.subscribe()
     }
 
-    /// Nothing is to be known of a hub any more.
+    /// Drops all entries of a hub.
     pub(super) fn forget(&self, hub: HubId) {
         self.lock().entries.retain(|(of, _), _| *of != hub);
     }
 
-    /// This node leads; whom to tell.
+    /// Records the start of a local leadership. Returns the peers to notify.
     pub(super) fn begins(&self, key: Key, rank: Rank, address: Address) -> Vec<NodeId> {
         let mut inside = self.lock();
         let entry = inside.entries.entry(key).or_default();
@@ -208,7 +209,7 @@ impl Routing {
         inside.connected.iter().copied().collect()
     }
 
-    /// This node does not lead any more; whom to tell.
+    /// Records the end of a local leadership. Returns the peers to notify.
     pub(super) fn ended(&self, key: Key, rank: Rank) -> Vec<NodeId> {
         let mut inside = self.lock();
         if let Some(entry) = inside.entries.get_mut(&key)
@@ -219,12 +220,12 @@ impl Routing {
         inside.connected.iter().copied().collect()
     }
 
-    /// Another node leads, or does no more; whether this is news.
+    /// Applies a peer's leadership announcement. Returns whether anything changed.
     pub(super) fn heard(&self, from: NodeId, leads: &Leads) -> bool {
         let key = (HubId(leads.hub), PartitionId(leads.partition));
         let rank = Rank { lineage: leads.lineage, term: leads.term };
         let mut inside = self.lock();
-        // An end of what is not known is that of a hub which is removed, and which the other drops later.
+        // An end for an unknown partition comes from a removed hub, which the peer drops later than this node.
         let is_kept =
             inside.entries.contains_key(&key) || (inside.entries.len() < PARTITIONS_MAX && !leads.ended);
         if leads.partition >= engine::catalog::PARTITIONS_MAX || !is_kept {
@@ -250,18 +251,18 @@ impl Routing {
         moved
     }
 
-    /// A session with a node begins; `false`: one is there already.
+    /// Records a new session. `false` if one already exists.
     pub(super) fn connected(&self, node: NodeId) -> bool {
         self.lock().connected.insert(node)
     }
 
-    /// A node is not heard any more; the partitions that it led, and whether there was a session.
+    /// Records a node as unreachable. Returns the partitions that it led.
     pub(super) fn lost(&self, node: NodeId) -> Vec<Key> {
         self.lock().connected.remove(&node);
         self.leads_no_more(node)
     }
 
-    /// A node leads nothing any more; what it led.
+    /// Clears a node's leaderships. Returns the partitions that it led.
     pub(super) fn leads_no_more(&self, node: NodeId) -> Vec<Key> {
         let mut inside = self.lock();
         let led = inside.entries.iter_mut().filter_map(|(key, entry)| {
@@ -273,7 +274,7 @@ impl Routing {
         led.collect()
     }
 
-    /// Who leads partitions of a hub.
+    /// The nodes that lead a hub's partitions.
     pub(super) fn leaders(&self, hub: HubId) -> Leaders {
         let inside = self.lock();
         let of_hub = inside.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
@@ -301,7 +302,7 @@ impl Routing {
         }
     }
 
-    /// All that this node leads.
+    /// The partitions that this node leads.
     pub(super) fn led_here(&self) -> Vec<(Key, Rank)> {
         let inside = self.lock();
         let here = |(key, entry): (&Key, &Entry)| match entry.known.holder {
@@ -322,8 +323,8 @@ mod tests {
         Rank { lineage: 1, term }
     }
 
-    /// In each consensus term another of three nodes leads, the first of them this one. Each says so when it
-    /// begins and ends, in this order.
+    /// One node's start and end announcements, in order. Leadership rotates each term among three nodes, of which the
+    /// first is this one.
     fn said_by(who: u64) -> Vec<(u64, bool)> {
         (1..=RANKS).filter(|term| term % 3 == who).flat_map(|term| [(term, false), (term, true)]).collect()
     }
@@ -336,7 +337,7 @@ mod tests {
         };
     }
 
-    /// Every way to hear what three nodes say, each in its order.
+    /// Checks every interleaving of three nodes' announcements.
     fn every_order(left: &[Vec<(u64, bool)>; 3], known: &Known<()>, check: &impl Fn(&Known<()>)) {
         if left.iter().all(Vec::is_empty) {
             return check(known);
@@ -354,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_leader_is_known_in_whatever_order_the_nodes_are_heard() {
+    fn the_latest_leader_wins_in_any_order_of_announcements() {
         let mut said = [said_by(0), said_by(1), said_by(2)];
         every_order(&said, &Known::default(), &|known| {
             assert_eq!((known.highest, &known.holder), (rank(RANKS), &None), "all have ended");
@@ -383,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_claim_of_partitions_that_cannot_be_is_not_kept() {
+    fn announcements_for_impossible_partitions_are_ignored() {
         let routing = Routing::default();
         let leads = Leads { hub: 1, partition: 1_024, lineage: 1, term: 1, ended: false };
         assert!(!routing.heard(NodeId(2), &leads));
@@ -399,7 +400,7 @@ mod tests {
     #[test]
     fn every_seeded_bug_of_the_table_is_found() {
         let checks: [fn(); 2] = [
-            the_last_leader_is_known_in_whatever_order_the_nodes_are_heard,
+            the_latest_leader_wins_in_any_order_of_announcements,
             a_node_that_is_lost_leads_nothing_and_an_older_leader_does_not_come_back,
         ];
         for bug in ["older-leader-comes-back", "lost-node-still-leads"] {

@@ -12,7 +12,7 @@ use super::route::Route;
 use crate::partition::watch::{Away, Until};
 use crate::transport::frame::{Changed, Kind, Unwatch, Watch};
 
-/// The other nodes, for those who wait in one hub.
+/// Connects one hub's waiters to other nodes.
 #[derive(Debug)]
 pub(crate) struct Elsewhere {
     hub: HubId,

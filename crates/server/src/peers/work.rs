@@ -26,18 +26,18 @@ use crate::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, Wo
 use crate::observe::codes;
 use crate::transport::frame::{self, GivenBack, Kind, Work, WorkerGone};
 
-/// Before an item is sent again that found no room.
+/// Retry delay for an item that found the session's queue full.
 const ROOM_AFTER: Duration = Duration::from_millis(20);
-/// Workers of one hub, as where they connect.
+/// Maximum workers per hub, as on the node that they connect to.
 const WORKERS_MAX: usize = 10_000;
 
-/// The workers of a node: those that are connected to it, and those of others.
+/// A node's local and remote workers.
 #[derive(Debug, Default)]
 pub(super) struct WorkerRegistry {
     last: AtomicU64,
     near: Mutex<BTreeMap<u64, Near>>,
     far: Mutex<BTreeMap<(NodeId, u64), Far>>,
-    /// Who has an item that was handed out.
+    /// The worker that holds each delivery.
     holders: Mutex<BTreeMap<Out, Arc<WorkerLimiter>>>,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct WorkerRegistry {
 #[derive(Debug)]
 struct Near {
     hub: HubId,
-    /// As others are told, but for the share.
+    /// Its announcement to other nodes, apart from the slot share.
     worker: frame::Worker,
     slots: PerKind<u32>,
     here: Slots,
@@ -53,10 +53,10 @@ struct Near {
     told: BTreeMap<NodeId, PerKind<u32>>,
 }
 
-/// A worker that is connected to another node. Dropped, its stream ends.
+/// A worker that is connected to another node. Dropping it ends its stream.
 #[derive(Debug)]
 struct Far {
-    /// What its node has said last.
+    /// Its node's latest announcement.
     told: frame::Worker,
     slots: Slots,
     pump: AbortHandle,
@@ -76,7 +76,7 @@ fn share(slots: PerKind<u32>, nodes: usize) -> PerKind<u32> {
 }
 
 impl Near {
-    /// Divides its slots among those who lead.
+    /// Divides its slots among the leaders.
     fn divide(&mut self, me: NodeId, leaders: &Leaders, post: &SendBacklog) -> Vec<Out> {
         let mut dropped = Vec::new();
         let gone: Vec<NodeId> =
@@ -105,7 +105,7 @@ impl Near {
         dropped
     }
 
-    /// What a node is told that has this share.
+    /// The announcement for a node with this share.
     fn with(&self, PerKind { turns, activities, batches }: PerKind<u32>) -> Kind {
         Kind::Worker(frame::Worker { turns, activities, batches, ..self.worker.clone() })
     }
@@ -124,8 +124,8 @@ impl WorkerRegistry {
         self.far.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Divides the slots of a hub's workers again. The lock is held throughout: what is divided last
-    /// is what was last known.
+    /// Divides the slots of a hub's workers again. The lock is held throughout, so that the last division uses the
+    /// latest leaders.
     pub(super) fn divide(
         &self,
         me: NodeId,
@@ -140,7 +140,7 @@ impl WorkerRegistry {
         self.dropped(&dropped);
     }
 
-    /// A node leads a partition: what others handed out for it holds no slot any more.
+    /// Records a partition's new leader, and releases the slots of other nodes' deliveries for it.
     pub(super) fn led_by(&self, (hub, partition): Key, leader: (Rank, NodeId)) {
         for near in self.near().values().filter(|near| near.hub == hub) {
             self.dropped(&near.gate.led_by(partition, leader));
@@ -154,7 +154,7 @@ impl WorkerRegistry {
         }
     }
 
-    /// A session has ended: its workers are gone, and ours get nothing from there.
+    /// Handles a lost session: drops the node's workers, and its shares of local ones.
     pub(super) fn lost(&self, node: NodeId) {
         for near in self.near().values_mut() {
             near.told.remove(&node);
@@ -163,7 +163,7 @@ impl WorkerRegistry {
         self.far().retain(|(of, _), _| *of != node);
     }
 
-    /// A worker has answered, through this node or another: it has a slot again.
+    /// Frees a slot after a worker's response through this node or another.
     pub(super) fn answered(&self, token: &Token) -> Option<Arc<WorkerLimiter>> {
         let holder = self.holders().remove(&Out::from(token));
         holder.inspect(|gate| gate.answered(token))
@@ -186,7 +186,8 @@ impl WorkerRegistry {
         is_taken
     }
 
-    /// Tells those who lead if a worker has fallen behind or caught up. Under the lock: the last word is the true one.
+    /// Notifies the leaders if a worker has fallen behind or caught up. The lock ensures that the last notification is
+    /// current.
     pub(super) fn pace(&self, worker: u64, post: &SendBacklog) {
         let mut near = self.near();
         let Some(near) = near.get_mut(&worker) else { return };
@@ -196,7 +197,7 @@ impl WorkerRegistry {
         }
     }
 
-    /// An item for a worker that is connected here.
+    /// Handles a peer's work item for a local worker.
     pub(super) fn work(
         &self,
         from: NodeId,
@@ -220,7 +221,7 @@ impl WorkerRegistry {
         self.pace(work.worker, post);
     }
 
-    /// A worker of another node, or its new share.
+    /// Registers a remote worker, or updates its share.
     pub(super) fn far_worker(
         &self,
         from: NodeId,
@@ -231,7 +232,7 @@ impl WorkerRegistry {
         connect_far(&mut self.far(), (from, told), hub, post);
     }
 
-    /// A hub is open again: workers that came through nodes which had opened it sooner were turned away.
+    /// Reconnects the remote workers that were rejected because their nodes reopened the hub before this one.
     pub(super) fn reopened(&self, hub: &ServedHub, post: &Arc<SendBacklog>) {
         let mut far = self.far();
         let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id.0);
@@ -239,7 +240,7 @@ impl WorkerRegistry {
         of_hub.into_iter().for_each(|(from, told)| connect_far(&mut far, (from, told), hub, post));
     }
 
-    /// A worker of another node has gone.
+    /// Removes a remote worker.
     pub(super) fn far_gone(&self, from: NodeId, worker: u64) {
         self.far().remove(&(from, worker));
     }
@@ -294,10 +295,10 @@ fn connect_far(
     far.insert(key, Far { told, slots, pump });
 }
 
-/// Sends a worker's items to its node until it goes.
+/// Forwards a remote worker's items to its node until it disconnects.
 async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): (NodeId, u64)) {
     while let Some(item) = poll_fn(|context| stream.poll_next(context)).await {
-        // Where there is no session any more, this is about to be aborted.
+        // If the session has ended, this task is about to be aborted.
         while !post.send_now(node, Kind::Work(Work { worker, item: item.clone() })) {
             tokio::time::sleep(ROOM_AFTER).await;
         }
@@ -316,7 +317,7 @@ pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
     }
 }
 
-/// What of an item is looked at.
+/// The only part of a work item that is decoded here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Handed {
     /// `WorkItem.completionToken`.
@@ -338,7 +339,7 @@ pub struct Items {
     _presence: crate::dispatch::PresenceGuard,
 }
 
-/// What a worker's stream has where there are other nodes.
+/// The additional state of a worker's stream in a cluster.
 #[derive(Debug)]
 struct Mirror {
     number: u64,
@@ -398,7 +399,7 @@ impl Items {
         }
     }
 
-    /// Whether the worker has answered all that it was handed.
+    /// Whether the worker has responded to every delivery.
     pub fn are_answered(&self) -> bool {
         match &self.mirror {
             Some(mirror) => mirror.gate.is_empty(),
@@ -441,7 +442,7 @@ impl Drop for Mirror {
     }
 }
 
-/// Hubs among keys, once each.
+/// The distinct hubs of these keys.
 pub(super) fn hubs_of(keys: &[Key]) -> BTreeSet<HubId> {
     keys.iter().map(|(hub, _)| *hub).collect()
 }
@@ -466,7 +467,7 @@ mod tests {
         fn refill(&self, _partition: PartitionId) {}
     }
 
-    /// What other nodes were told of workers.
+    /// Records the worker announcements sent to other nodes.
     #[derive(Debug, Default)]
     struct Told(Mutex<Vec<String>>);
 
@@ -485,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_divided_among_those_who_lead_and_again_when_others_do() {
+    fn slots_are_divided_among_leaders_and_redivided_when_they_change() {
         let told = Arc::new(Told::default());
         let post = SendBacklog::new(Links::new(Arc::<Told>::clone(&told)));
         let me = NodeId(1);

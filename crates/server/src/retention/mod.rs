@@ -24,13 +24,13 @@ use crate::partition::PURGE_FILTER_SINCE;
 use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
 
-/// The edition from which on a partition says which children an instance has.
+/// The first cluster version that can list an instance's children.
 const CHILDREN_SINCE: u32 = 4;
-/// Instances that are purged together, and children that are read together.
+/// The batch size for purging instances and reading children.
 const PAGE: usize = 64;
-/// From one page to the next at least: years of instances may be due at once, and other work goes on.
+/// Minimum delay between pages, so that years of overdue instances do not starve other work.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Between two looks at a partition.
+/// The time between scans of a partition.
 const REST: Duration = Duration::from_secs(10 * 60);
 
 /// Purges until `stop`.
@@ -39,7 +39,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 }
 
 async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {
-    // A task that ends is begun again.
+    // Never return, or the task would be restarted.
     let Some(keep) = node.config().hubs.retention.of(hub.name()) else { return std::future::pending().await };
     for_each_led_partition(&hub, |partition| {
         let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
@@ -67,10 +67,10 @@ impl Purger {
         }
     }
 
-    /// Whether the hub goes by `*` only for a slip in another name. What is purged does not come back when that is mended.
+    /// Whether the hub may fall under `*` only because of a misspelled rule. Fixing it would not undo a purge.
     async fn may_not_be_meant(&self) -> Result<bool, Unavailable> {
         let (retention, hub) = (&self.node.config().hubs.retention, self.hub.name());
-        // Where every name might be a slip and none would matter, the catalog need not be there.
+        // Skip the catalog query if no rule would matter even as a misspelling.
         if retention.slip(hub, |_| false).is_none() {
             return Ok(false);
         }
@@ -89,9 +89,9 @@ impl Purger {
         Ok(true)
     }
 
-    /// Purges what is due now.
+    /// Purges the instances that are due.
     async fn look(&self) -> Result<(), Unavailable> {
-        // An older node would pass over the age. And a clock that nobody has confirmed may be wrong since the start.
+        // An older node would ignore the age filter, and an unconfirmed clock may have been wrong since startup.
         if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
             return Ok(());
         }
@@ -113,9 +113,9 @@ impl Purger {
         }
     }
 
-    /// `false`: the partition has kept it, so it is likely to keep the younger ones too.
+    /// Returns `false` if the partition kept the instance, and so will probably keep newer ones too.
     async fn purge(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
-        // A parent that cannot be seen holds up its own children only.
+        // An unreachable parent blocks only its own children.
         if self.is_needed(instance, due).await.unwrap_or(true) {
             return Ok(true);
         }
@@ -129,11 +129,11 @@ impl Purger {
         Ok(is_gone)
     }
 
-    /// Whether a rewind of its parent may ask for it: one that is gone would be run again from its beginning. Or a
-    /// recursive termination may have to pass through it.
+    /// Whether a child is still needed by a rewind of its parent, which would rerun a purged child from the start, or
+    /// by a recursive termination that must pass through it.
     ///
-    /// Of a parent that goes on as new for years, the children of earlier histories are not asked for. Another execution
-    /// does not say that: a rewind begins one too, and its message to the child may still be under way.
+    /// A parent that continues as new never rewinds the children of earlier histories. A different execution id is no
+    /// proof of that: a rewind also starts a new execution, and its message to the child may still be in flight.
     async fn is_needed(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
         let Some(child) = self.hub.instance(instance, false).await? else { return Ok(false) };
         let Some(step) = child.parent else { return Ok(false) };
@@ -142,11 +142,11 @@ impl Purger {
         let Some(history) = self.hub.history(&parent, 0, 1).await? else { return Ok(false) };
         // A rewind keeps the first event.
         let Some(first) = history.events.into_iter().next() else {
-            // It has gone on as new, and has had no turn since.
+            // The parent has continued as new, and has had no turn since.
             return Ok(!self.is_due_below(instance, due).await?);
         };
         let begun = HistoryEvent::decode(first.event).ok().and_then(|event| event.timestamp);
-        // The times are of two logs, which are never as far apart as instances are kept.
+        // The times come from two logs, whose skew is always less than the retention period.
         let is_earlier = begun.is_some_and(|begun| ended.plus(self.keep) < Timestamp::from(begun));
         Ok(history.execution == step.execution || !is_earlier || !self.is_due_below(instance, due).await?)
     }

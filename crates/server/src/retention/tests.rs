@@ -1,4 +1,4 @@
-//! A node alone, with one partition and a wall clock that can be set.
+//! Retention tests on a standalone node with one partition and an adjustable wall clock.
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestration};
 use engine::partition::command::{CompleteOrchestrationTurn, Rewind, Terminate, TokenEpoch};
@@ -43,7 +43,7 @@ async fn begin_and_end(hub: &Hub, id: &str) {
     assert_eq!(hub.ask(&instance(id), end).await, Ok(Reply::Done));
 }
 
-/// Does a turn of an instance, as soon as that is there.
+/// Waits for an instance to exist, then completes a turn with these actions.
 async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
     until(async || is_there(hub, id).await).await;
     let view = hub.instance(&instance(id), false).await.expect("an answer").expect("it is there");
@@ -74,7 +74,7 @@ fn end(status: OrchestrationStatus) -> Vec<ActionKind> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_jumps() {
+async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
     let (disk, clock) = (SimDisk::new(1), Ahead::new());
     let first = start(&disk, Arc::clone(&clock)).await;
     let old: Vec<String> = (0..=PAGE).map(|number| format!("old-{number}")).collect();
@@ -86,7 +86,7 @@ async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_ju
     first.node.stop().await.expect("an orderly stop");
     drop(first);
 
-    // For a node that starts, the time has passed.
+    // After a restart, the jump counts as elapsed time.
     let Purger { node, hub, .. } = start(&disk, clock).await;
     begin_and_end(&hub, "young").await;
     let all = u64::try_from(old.len()).expect("a few");
@@ -97,7 +97,7 @@ async fn ended_instances_go_when_their_time_has_passed_and_not_when_the_clock_ju
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_child_stays_while_a_rewind_of_its_parent_may_ask_for_it() {
+async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
     let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
     let hub = &*purger.hub;
     let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;

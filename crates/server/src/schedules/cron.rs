@@ -18,7 +18,7 @@ use super::cron_field::{Dialect, FIELDS, Selection};
 /// The cluster version from which every node can parse what [`Cron::is_extended`] reports.
 pub const EXTENDED_SINCE: u32 = 5;
 
-/// Steps of a search: years of days that do not match, and then some.
+/// Iteration limit of a search: more than enough for years of non-matching days.
 const STEPS_MAX: u32 = 20_000;
 
 const NICKNAMES: [(&str, &str); 7] = [
@@ -31,7 +31,7 @@ const NICKNAMES: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
 ];
 
-/// A parsed expression: one bit for each value that counts.
+/// A parsed expression, with one bit per matching value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cron {
     seconds: u64,
@@ -51,13 +51,13 @@ enum DayRule {
     Either,
 }
 
-/// All hours, days and days of the week.
+/// Masks that match every hour, day and weekday.
 const EVERY_HOUR: u64 = (1 << 24) - 1;
 const EVERY_DAY: u64 = (1 << 32) - 2;
 const EVERY_WEEKDAY: u64 = (1 << 7) - 1;
 
 impl Cron {
-    /// Reads an expression; the error says which field is wrong.
+    /// Parses an expression. The error names the invalid field.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.trim_start().starts_with('@') {
             return Self::parse_nickname(text.trim());
@@ -115,8 +115,8 @@ impl Cron {
         self.is_extended
     }
 
-    /// Refuses a step that is longer than its field, as `*/90` of minutes: it would tick each time that the field begins.
-    /// [`Self::parse`] takes it, since schedules may have been stored with one.
+    /// Rejects a step that exceeds its field's range, such as `*/90` for minutes, which would fire whenever the field
+    /// wraps. [`Self::parse`] accepts it, since stored schedules may have one.
     pub fn check_steps(text: &str) -> Result<(), String> {
         for (field, values) in text.split_whitespace().rev().zip(FIELDS.iter().rev().map(|it| it.count)) {
             let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
@@ -138,10 +138,10 @@ impl Cron {
         }
     }
 
-    /// There are no more ticks than these in such a span; often there are fewer.
+    /// An upper bound on the number of ticks in `span`.
     pub fn most_in(&self, span: Duration) -> u64 {
         let (minutes, hours) = (u64::from(self.minutes.count_ones()), u64::from(self.hours.count_ones()));
-        // The first and the last hour or day may be in it partly.
+        // The span may cover its first and last hour or day only partly.
         let by_hour = (span.as_secs() / 3_600 + 2) * minutes;
         let by_day = (span.as_secs() / 86_400 + 2) * minutes * hours;
         by_hour.min(by_day) * u64::from(self.seconds.count_ones())
@@ -163,9 +163,9 @@ impl Cron {
         None
     }
 
-    /// The first time that a clock would show what is named, were it never set.
+    /// The next match in local time, searching as if the zone's offset never changed.
     fn next_by_clock(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        // Not from the next minute on: clocks may jump just then.
+        // Do not skip to the next minute: the offset may change at that instant.
         let mut at = zone.to_datetime(after);
         at = at.with().subsec_nanosecond(0).build().ok()?;
         for _ in 0..STEPS_MAX {
@@ -193,7 +193,7 @@ impl Cron {
         (time.second()..end).filter(move |second| bit(self.seconds, *second))
     }
 
-    /// The next day, or the first one of the next month where this one is not named.
+    /// The next day, or the first day of the next month if this month does not match.
     fn next_date(&self, date: Date) -> Option<Date> {
         if self.has_month(date) { date.tomorrow().ok() } else { date.last_of_month().tomorrow().ok() }
     }
@@ -216,7 +216,7 @@ impl Cron {
     }
 }
 
-/// When a clock shows this for the first time; where it never does, when it passes over it.
+/// The first occurrence of a local time or, if it falls in a gap, the instant of the transition.
 fn first_time(at: DateTime, zone: &TimeZone) -> Option<Timestamp> {
     let ambiguous = zone.to_ambiguous_timestamp(at);
     match ambiguous.offset() {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_of_one_goes_on_as_any_other() {
+    fn step_of_one_repeats_like_any_other_step() {
         assert_eq!(
             ticks("0/1 * * * *", "UTC", "2026-11-20T10:30:00Z", 2),
             ["2026-11-20T10:31:00Z", "2026-11-20T10:32:00Z"]
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_just_before_clocks_jump_hides_none_that_they_pass_over() {
+    fn tick_just_before_a_dst_gap_does_not_hide_ticks_in_the_gap() {
         assert_eq!(
             ticks("59 1,2 * * *", "Europe/Berlin", "2026-03-29T00:00:00Z", 2),
             ["2026-03-29T00:59:00Z", "2026-03-29T01:00:00Z"]
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_the_field() {
+    fn invalid_expression_is_rejected_with_the_field_name() {
         for (text, field) in [
             ("* * * *", "4 fields"),
             ("60 * * * *", "field 1, minute: \"60\""),
@@ -308,13 +308,13 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_at_a_time_that_does_not_exist_comes_when_clocks_pass_over_it() {
+    fn tick_in_a_dst_gap_fires_at_the_transition() {
         // Clocks go from 02:00 to 03:00 on 2026-03-29.
         assert_eq!(
             ticks("30 2 * * *", "Europe/Berlin", "2026-03-28T00:00:00Z", 3),
             ["2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]
         );
-        // Several that are passed over at once are one; one that comes at that moment anyway too.
+        // All ticks in the gap, and one at the transition itself, fire as one.
         assert_eq!(
             ticks("*/20 2,3 * * *", "Europe/Berlin", "2026-03-28T23:00:00Z", 3),
             ["2026-03-29T01:00:00Z", "2026-03-29T01:20:00Z", "2026-03-29T01:40:00Z"]
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_in_the_hour_that_comes_twice_comes_once() {
+    fn tick_in_a_repeated_hour_fires_once() {
         // Clocks go from 03:00 back to 02:00 on 2026-10-25.
         assert_eq!(
             ticks("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2),
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn every_half_hour_stays_one_where_clocks_change() {
+    fn half_hourly_interval_is_constant_across_dst_changes() {
         assert_eq!(
             ticks("*/30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", 4),
             ["2026-10-25T00:30:00Z", "2026-10-25T01:00:00Z", "2026-10-25T01:30:00Z", "2026-10-25T02:00:00Z"]

@@ -12,10 +12,10 @@ use jiff::tz::TimeZone;
 
 use super::cron::Cron;
 
-/// Ticks that one command passes over at most; the next goes on from there.
+/// Maximum ticks skipped by one command. The next command continues from there.
 const SKIPPED_MAX: u32 = 10_000;
-/// Missed ticks that are made up for at most where all are wanted: the last ones. A server that was off
-/// for a year must not begin with half a million runs.
+/// Catching up on all missed ticks runs only this many of the latest. A server that was down for a year must not start
+/// half a million runs.
 pub const MADE_UP_MAX: usize = 1_000;
 
 /// The status of the previous run.
@@ -25,11 +25,11 @@ pub enum Previous {
     Open,
     /// Not found: its start is in flight, or it was purged. That will be known soon.
     Unseen,
-    /// It has ended then; at [`Timestamp::ZERO`] where there was none, or nobody knows when.
+    /// It finished at this time, or [`Timestamp::ZERO`] if there was no run or the time is unknown.
     Ended(Timestamp),
 }
 
-/// The first tick after a time; `None`: there is none any more.
+/// The first tick after a time; `None` if no tick is left.
 pub fn next_after(spec: &Spec, after: Timestamp) -> Option<Timestamp> {
     let start = spec.start_at.map(Timestamp::from);
     // A tick may be at the start itself.
@@ -48,12 +48,12 @@ pub fn next_after(spec: &Spec, after: Timestamp) -> Option<Timestamp> {
     Some(next).filter(|next| end.is_none_or(|end| *next < end))
 }
 
-/// Whether this program knows what its expression and its zone mean. If not, there would seem to be no next tick.
+/// Whether this binary can parse the expression and zone. If not, the schedule would appear to have no next tick.
 pub fn is_readable(spec: &Spec) -> bool {
     spec.cron.as_ref().is_none_or(|cron| Cron::parse(cron).is_ok() && zone(&spec.zone).is_some())
 }
 
-/// A time zone by its name; UTC where there is none.
+/// Looks up a time zone. An empty name means UTC.
 pub fn zone(name: &str) -> Option<TimeZone> {
     if name.is_empty() { Some(TimeZone::UTC) } else { TimeZone::get(name).ok() }
 }
@@ -66,7 +66,7 @@ pub fn iana_zone_name(name: &str) -> &str {
     }
 }
 
-/// Intervals count from the start, or from 1970 where there is none, so that they do not drift.
+/// Intervals count from the start time, or else from the Unix epoch, so that they do not drift.
 fn every_after(start: Option<Timestamp>, every: u64, after: Timestamp) -> Option<Timestamp> {
     let anchor = start.unwrap_or(Timestamp::ZERO);
     if after < anchor {
@@ -76,13 +76,13 @@ fn every_after(start: Option<Timestamp>, every: u64, after: Timestamp) -> Option
     Some(anchor.plus(Duration::from_secs(passed.checked_mul(every)?)))
 }
 
-/// What to propose for a schedule whose tick has come by `now`; `None`: nothing yet.
+/// The command to propose for a tick that is due at `now`. `None` if there is nothing to propose yet.
 pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<FireSchedule> {
     let first = view.next.filter(|tick| *tick <= now)?;
     let overlap = Overlap::try_from(view.spec.overlap).unwrap_or(Overlap::Skip);
-    // What is made up for comes one after the other.
+    // Catch-up runs are sequential.
     let is_made_up = view.spec.catch_up == i32::from(CatchUp::All) && view.behind_at >= Some(first);
-    // Nobody was there when it came, so the run before may be open only because nobody was there for that either.
+    // The tick was missed during an outage, which may be the only reason why the previous run is still open.
     let is_owed = view.spec.catch_up != i32::from(CatchUp::Skip)
         && is_missed(&view.spec, first, now)
         && view.fired.is_none_or(|fired| fired < first);
@@ -107,21 +107,21 @@ pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<F
     })
 }
 
-/// Whether more ticks had been missed than are made up for, so that the command gives some up.
+/// Whether the command drops missed ticks because they exceed the catch-up limit.
 pub fn gives_up(spec: &Spec, command: &FireSchedule) -> bool {
-    // A tick that the run before holds up is passed over alone.
+    // One skip may be due to an overlap with the previous run instead.
     let held = u32::from(command.run.is_none());
     CatchUp::try_from(spec.catch_up) == Ok(CatchUp::All) && command.skipped > held
 }
 
-/// The tick that is so many later than this one that this one is not made up for, if it has come too.
+/// The tick that is `MADE_UP_MAX` ticks later, if it is due too. In that case `tick` is too old to catch up on.
 fn too_far_ahead(spec: &Spec, tick: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let span = now.since(tick);
     let most = match (&spec.cron, spec.every) {
         (Some(cron), _) => Cron::parse(cron).map_or(0, |cron| cron.most_in(span)),
         (None, every) => span.as_secs() / every.unwrap_or(1).max(1),
     };
-    // Only then it is worth counting.
+    // Count exactly only if the upper bound reaches the limit.
     let may_be = usize::try_from(most).unwrap_or(usize::MAX) >= MADE_UP_MAX;
     may_be
         .then(|| std::iter::successors(Some(tick), |tick| next_due(spec, *tick, now)).nth(MADE_UP_MAX))
@@ -136,7 +136,8 @@ fn next_due(spec: &Spec, after: Timestamp, now: Timestamp) -> Option<Timestamp> 
     next_after(spec, after).filter(|next| *next <= now)
 }
 
-/// Which tick to run, how many to pass over, and the next. The last one that waited for a run is due when that `ended`.
+/// Returns the tick to run, the number to skip, and the next tick. The last tick that waited for a run counts as due
+/// when that run `ended`.
 fn choose(
     spec: &Spec,
     (first, ended): (Timestamp, Timestamp),
@@ -178,15 +179,16 @@ pub fn instance_id(name: &str, tick: Timestamp) -> String {
     format!("{name}:{at}")
 }
 
-/// Finds out, over several looks at a schedule, that the start of its last run has arrived: an instance that is not
-/// there after that was purged. Messages arrive in order, so it has once all have that waited at the first look.
+/// Determines over several reads whether the start of a schedule's last run was delivered, after which a missing
+/// instance must have been purged. Delivery is ordered, so this holds once all messages that were pending at the first
+/// read are acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct Arrival {
-    /// Runs that the schedule had started then.
+    /// The schedule's run count at the first read.
     started: u64,
-    /// The first message that is surely behind that start.
+    /// The first message that is certain to follow that start.
     behind: Option<u64>,
-    /// Since when a tick has waited for this alone, which does not count against its grace.
+    /// Since when a tick has waited only for this delivery. That wait does not count against its grace period.
     pub(super) awaited_since: Option<Timestamp>,
 }
 
@@ -238,7 +240,7 @@ mod tests {
         Timestamp::new(seconds, 0)
     }
 
-    /// Which tick is run, how many are passed over, the next.
+    /// The tick to run, the number skipped, and the next tick.
     fn planned(view: &ScheduleView, previous: Previous, now: i64) -> Option<(Option<i64>, u32, Option<i64>)> {
         let fire = fire(view, previous, at(now))?;
         let seconds = |moment: Moment| moment.seconds;
@@ -246,14 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_that_has_not_come_is_left_alone() {
+    fn tick_does_not_fire_before_it_is_due() {
         let view = view(CatchUp::All, Overlap::Allow, 120);
         assert_eq!(planned(&view, OVER, 119), None);
         assert_eq!(planned(&view, OVER, 120), Some((Some(120), 0, Some(180))));
     }
 
     #[test]
-    fn missed_ticks_are_passed_over_run_once_or_all_run() {
+    fn missed_ticks_are_skipped_run_once_or_all_run() {
         let missed = |catch_up| planned(&view(catch_up, Overlap::Allow, 60), OVER, 300);
         assert_eq!(missed(CatchUp::All), Some((Some(60), 0, Some(120))));
         assert_eq!(missed(CatchUp::One), Some((Some(300), 4, Some(360))));
@@ -264,7 +266,7 @@ mod tests {
         assert_eq!(late, Some((Some(300), 4, Some(360))));
     }
 
-    /// How many ticks are run and how many are given up, until none is due any more.
+    /// Fires until no tick is due. Returns the numbers of ticks run and dropped.
     fn made_up(mut view: ScheduleView, now: i64) -> (usize, u64) {
         let (mut runs, mut given_up) = (0, 0);
         while let Some(command) = fire(&view, OVER, at(now)) {
@@ -277,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn of_all_missed_ticks_the_last_thousand_are_made_up_for() {
+    fn catch_up_runs_only_the_last_thousand_missed_ticks() {
         let mut view = view(CatchUp::All, Overlap::Allow, 60);
         let last = i64::try_from(MADE_UP_MAX).unwrap() * 60;
         assert_eq!(made_up(view.clone(), last), (MADE_UP_MAX, 0));
@@ -289,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_goes_on_holds_the_next_or_not() {
+    fn overlap_policy_decides_whether_an_open_run_blocks_the_next() {
         let held = |overlap| planned(&view(CatchUp::All, overlap, 60), Previous::Open, 60);
         assert_eq!(held(Overlap::Allow), Some((Some(60), 0, Some(120))));
         assert_eq!(held(Overlap::Skip), Some((None, 1, Some(120))));
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_that_waited_for_a_run_is_not_missed_by_that() {
+    fn waiting_for_a_run_does_not_make_a_tick_missed() {
         let waited =
             |ended, now| planned(&view(CatchUp::Skip, Overlap::Wait, 60), Previous::Ended(at(ended)), now);
         assert_eq!(waited(110, 111), Some((Some(60), 0, Some(120))));
@@ -306,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_that_are_made_up_for_wait_for_each_other() {
+    fn catch_up_ticks_run_sequentially() {
         let view = ScheduleView { behind_at: Some(at(300)), ..view(CatchUp::All, Overlap::Skip, 120) };
         assert_eq!(planned(&view, Previous::Open, 300), None);
         assert_eq!(planned(&view, OVER, 310), Some((Some(120), 0, Some(180))));
@@ -315,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_an_outage_has_kept_open_costs_no_tick_that_is_to_be_made_up_for() {
+    fn run_kept_open_by_an_outage_does_not_skip_catch_up_ticks() {
         let after_outage = |catch_up, previous| {
             planned(
                 &ScheduleView { fired: Some(at(60)), ..view(catch_up, Overlap::Skip, 120) },
@@ -332,14 +334,14 @@ mod tests {
     }
 
     #[test]
-    fn after_a_change_that_met_a_tick_the_next_one_is_found() {
+    fn next_tick_is_recomputed_after_a_change_races_with_a_tick() {
         let mut view = view(CatchUp::One, Overlap::Wait, 60);
         (view.last, view.next) = (Some(at(60)), Some(Timestamp::new(60, 1)));
         assert_eq!(planned(&view, Previous::Open, 61), Some((None, 0, Some(120))));
     }
 
     #[test]
-    fn ticks_keep_to_start_and_end() {
+    fn ticks_stay_between_start_and_end() {
         let spec = Spec {
             every: Some(60),
             start_at: Some(at(90).into()),
@@ -353,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_later_version_knows_is_not_readable() {
+    fn spec_from_a_later_version_is_not_readable() {
         let spec = |cron: &str, zone: &str| Spec {
             cron: Some(cron.to_owned()),
             zone: zone.to_owned(),
@@ -365,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_has_arrived_when_all_have_that_waited_with_it() {
+    fn start_is_delivered_once_all_messages_pending_with_it_are_acknowledged() {
         let mut arrival = Arrival::default();
         let mut is_sure = |started, unacknowledged| {
             arrival.is_sure(&ScheduleView {
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn no_tick_is_passed_over_for_a_run_that_may_have_been_purged() {
+    fn no_tick_is_skipped_for_a_run_that_may_have_been_purged() {
         assert_eq!(fire(&view(CatchUp::Skip, Overlap::Skip, 60), Previous::Unseen, at(60)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Ticks that wait for their runs, in a cluster of three without workers.
+//! Tests of ticks that wait for a previous run, on three nodes without workers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::node::Hub;
 use crate::testing::cluster::{Member, Net, instance, start, three, until};
 
 const PARTITION: PartitionId = PartitionId(0);
-/// Of each schedule, all long ago.
+/// Ticks per schedule, all far in the past.
 const TICKS: u64 = 3;
 
 fn tickers(members: &[Member]) -> JoinSet<()> {
@@ -57,18 +57,18 @@ async fn has_started(hub: &Hub, name: &str, runs: u64) {
 async fn end_last_run(hub: &Hub, name: &str) {
     let run = shown(hub, name).await.expect("it is there").last_instance;
     let end = Command::Terminate(Terminate { instance: run.clone(), ..Terminate::default() });
-    // Its start may be on its way.
+    // Its start may be in flight.
     until(async || matches!(hub.instance(&instance(&run), false).await, Ok(Some(_)))).await;
     assert_eq!(hub.ask(&instance(&run), end).await, Ok(Reply::Done));
 }
 
-/// How many wait for an instance, on all nodes together.
+/// The number of instance watchers across all nodes.
 async fn watchers(members: &[Member]) -> usize {
     join_all(members.iter().map(Member::hub)).await.iter().map(|hub| hub.watchers().count()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ticks_that_wait_hear_of_the_end_of_their_runs_also_under_another_leader() {
+async fn waiting_ticks_are_woken_when_their_runs_end_even_after_a_leader_change() {
     let net = Net::new();
     let mut members = three(&net).await;
     let hub = members[1].hub().await;
@@ -90,7 +90,7 @@ async fn ticks_that_wait_hear_of_the_end_of_their_runs_also_under_another_leader
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tick_that_waits_hears_that_its_schedule_is_changed_or_deleted() {
+async fn waiting_tick_notices_that_its_schedule_is_changed_or_deleted() {
     let net = Net::new();
     let members = three(&net).await;
     let (hub, _tickers) = (members[0].hub().await, tickers(&members));
@@ -110,7 +110,7 @@ async fn a_tick_that_waits_hears_that_its_schedule_is_changed_or_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_that_was_purged_holds_up_no_tick() {
+async fn purged_run_blocks_no_tick() {
     let net = Net::new();
     let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = member.hub().await;
@@ -128,7 +128,7 @@ async fn a_run_that_was_purged_holds_up_no_tick() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_in_a_zone_that_this_program_does_not_know_keeps_its_tick() {
+async fn schedule_in_an_unknown_time_zone_keeps_its_tick() {
     let net = Net::new();
     let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let (hub, tick) = (member.hub().await, Timestamp::new(1, 0));

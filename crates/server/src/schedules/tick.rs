@@ -19,18 +19,18 @@ use crate::partition::clock::timestamp;
 use crate::partition::messages::Unavailable;
 use crate::partition::watch::{Until, Watch};
 
-/// What a node's ticks ask of one partition at a time. Thousands come on the hour, and clients are heard between them.
+/// Concurrent tick requests per node and partition. Thousands of ticks fall on the hour, and must not starve clients.
 const ASKING_MAX: usize = 64;
-/// The longest sleep: clocks may be set meanwhile.
+/// The longest sleep, because the clock may be adjusted meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// After an attempt that nothing came of.
+/// The retry delay after an unsuccessful attempt.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
 /// How long a tick's missing run is assumed to be in flight, if a manual run has started since.
 const ON_ITS_WAY: Duration = Duration::from_secs(30);
-/// A run is read again after so long without word of its end: unlike a client, a schedule has no deadline.
+/// A run is reread after this long without a completion notice, because unlike a client a schedule has no deadline.
 const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// What the ticks of one hub share on a node.
+/// State shared by a hub's ticks on this node.
 #[derive(Debug)]
 pub(super) struct Ticks {
     node: Arc<Node>,
@@ -39,10 +39,10 @@ pub(super) struct Ticks {
     asking: Vec<Semaphore>,
 }
 
-/// What an attempt has come to.
+/// The outcome of an attempt to fire a tick.
 enum Attempt {
     Settled,
-    /// By so much: a clock was set.
+    /// Too early by this much, because a clock was adjusted.
     Early(Duration),
     Held(OpenRun),
     /// Too early by log time, or the schedule has changed.
@@ -66,7 +66,7 @@ impl Ticks {
         timestamp(self.node.clock().wall())
     }
 
-    /// Returns when the wall clock shows this time; `None`: never.
+    /// Sleeps until this wall-clock time, or forever if it is `None`.
     pub(super) async fn until(&self, time: Option<Timestamp>) {
         let Some(time) = time else { return std::future::pending().await };
         while self.now() < time {
@@ -79,17 +79,17 @@ impl Ticks {
         let mut watched: Option<(InstanceId, Watch)> = None;
         let mut arrival = Arrival::default();
         loop {
-            // In a box: it takes no room while the tick waits.
+            // Boxed, so that it uses no memory while the tick waits.
             match Box::pin(self.attempt(partition, &name, &mut arrival)).await {
                 Ok(Attempt::Settled) => return,
-                // A log that is behind goes a tenth faster.
+                // Log time that lags catches up by running a tenth faster.
                 Ok(Attempt::Early(by)) => tokio::time::sleep(SLEEP_MAX.min(by - by / 10)).await,
                 Ok(Attempt::Held(OpenRun { instance, is_seen })) => match &watched {
                     Some((run, watch)) if *run == instance => {
                         let at_most = if is_seen { SILENCE_MAX } else { AGAIN };
                         let _silent = tokio::time::timeout(at_most, watch.changed()).await;
                     }
-                    // It may have ended just now, so it is read once more.
+                    // The run may have ended before the watch was registered, so read it again.
                     Some(_) | None => {
                         watched = Some((instance.clone(), self.hub.watch(&instance, Until::Ended)))
                     }
@@ -105,7 +105,7 @@ impl Ticks {
         name: &str,
         arrival: &mut Arrival,
     ) -> Result<Attempt, Unavailable> {
-        // No tick is missed for having waited behind thousands of others.
+        // Take the time first, so that queueing behind thousands of other ticks does not make this one missed.
         let began = arrival.awaited_since.take().unwrap_or_else(|| self.now());
         let view = self.in_turn(partition, || self.hub.schedule(partition, name.to_owned())).await?;
         let Some(view) = view.map(ScheduleView::without_texts) else { return Ok(Attempt::Settled) };
@@ -113,7 +113,7 @@ impl Ticks {
         if !plan::is_readable(&view.spec) {
             let (code, hub) = (codes::SCHEDULE_UNREADABLE.id, self.hub.name());
             tracing::error!(code, hub, schedule = name, "skipping a schedule that this node cannot parse");
-            // Its task is ended when it is changed.
+            // This task is aborted when the schedule changes.
             return std::future::pending().await;
         }
         let ended = self.end_of_runs(&view, arrival.is_sure(&view)).await?;
@@ -122,7 +122,7 @@ impl Ticks {
             Err(run) if run.is_seen => Previous::Open,
             Err(_) => Previous::Unseen,
         };
-        // A log does not follow a clock that jumps forward, and would refuse every tick that is chosen by it.
+        // Log time does not follow a forward clock jump, so the partition would refuse ticks chosen by the clock.
         let now = view.as_of.map_or(began, |as_of| as_of.min(began));
         match (plan::fire(&view, previous, now), ended) {
             (Some(command), _) => self.propose(partition, &view, command).await,
@@ -153,7 +153,7 @@ impl Ticks {
         })
     }
 
-    /// When the run of the last tick has ended, and one that was started by hand since; or which of them has not.
+    /// When the last tick's run and any later manual run ended, or the one that is still open.
     async fn end_of_runs(
         &self,
         view: &ScheduleView,
@@ -190,7 +190,7 @@ impl Ticks {
     ) -> Result<T, Unavailable> {
         let asking = usize::try_from(partition.0).ok().and_then(|index| self.asking.get(index));
         let _turn = asking.ok_or(Unavailable::NotLeading)?.acquire().await;
-        // In a box: most are still waiting for their turn.
+        // Boxed, to keep the many futures that wait for a permit small.
         Box::pin(ask()).await
     }
 }

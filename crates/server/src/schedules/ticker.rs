@@ -15,9 +15,9 @@ use super::tick::{AGAIN, Ticks};
 use crate::node::{Hub, Node, for_each_led_partition, for_each_open_hub};
 use crate::partition::messages::Unavailable;
 
-/// Schedules that are read at first: mostly one is due, and the second says when to look again.
+/// The initial page size: usually one schedule is due, and the second gives the next wake-up time.
 const PAGE_MIN: usize = 2;
-/// The most that are read together.
+/// The maximum page size.
 const PAGE_MAX: usize = 64;
 
 /// Ticks until `stop`.
@@ -47,7 +47,7 @@ async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
         }
         tokio::select! {
             biased;
-            // First: a busy ticker always finds one of the others ready.
+            // Polled first, because on a busy ticker another branch is always ready.
             () = forget_ended(&mut ticker.tasks) => {}
             () = moves.until_some() => {}
             () = ticks.until(ticker.look_at) => {}
@@ -61,14 +61,14 @@ async fn forget_ended(tasks: &mut JoinSet<()>) {
     std::future::pending().await
 }
 
-/// Invariant: a schedule whose next tick is not beyond `passed` has a task, or its move is yet to be taken.
+/// Invariant: a schedule whose next tick is at or before `passed` has a task or an unprocessed change notice.
 #[derive(Debug)]
 struct Ticker<'a> {
     ticks: &'a Arc<Ticks>,
     partition: PartitionId,
     /// Tick and name of the last schedule that was found due.
     passed: Option<(Timestamp, String)>,
-    /// No tick beyond that one is earlier; `None`: there is none.
+    /// A lower bound on the ticks after `passed`; `None` if there are none.
     look_at: Option<Timestamp>,
     tasks: JoinSet<()>,
     by_name: BTreeMap<String, AbortHandle>,
@@ -92,7 +92,7 @@ impl<'a> Ticker<'a> {
         }
     }
 
-    /// Passes all ticks that have come.
+    /// Advances `passed` over all due ticks.
     async fn look(&mut self) -> Result<(), Unavailable> {
         let (now, mut limit) = (self.ticks.now(), PAGE_MIN);
         while self.look_at.is_some_and(|at| at <= now) {
@@ -113,7 +113,7 @@ impl<'a> Ticker<'a> {
 
     fn begin(&mut self, name: String) {
         let (ticks, partition) = (Arc::clone(self.ticks), self.partition);
-        // One that has a task has moved since, and gets another when that is taken.
+        // A schedule that already has a task has changed, and gets a new one with its change notice.
         self.by_name
             .entry(name)
             .or_insert_with_key(|name| self.tasks.spawn(ticks.fire(partition, name.clone())));

@@ -1,6 +1,6 @@
-//! Sessions between nodes of one process, to be cut and mended.
+//! In-memory peer sessions between nodes of one process, which tests can cut and reconnect.
 //!
-//! Each node has one task that hears what comes for it, in order. Not here: sockets (`peers::net`).
+//! One task per node handles its incoming frames in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,10 +11,10 @@ use tokio::sync::{mpsc, watch};
 use crate::transport::frame::{Frame, Kind};
 use crate::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 
-/// Frames on their way to one node.
+/// Maximum frames in flight to one node.
 const ROOM: usize = 10_000;
 
-/// What connects the nodes. Clones are the same.
+/// The network between the nodes. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Cable(Arc<Shared>);
 
@@ -27,18 +27,18 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Inner {
     ears: BTreeMap<NodeId, mpsc::Sender<Said>>,
-    /// Pairs with a session, the lower node first, and which session it is.
+    /// The session id of each connected pair, with the lower node id first.
     up: BTreeMap<(NodeId, NodeId), u64>,
     sessions: u64,
-    /// Who has refused whom.
+    /// Each rejection, as the rejecting node and the rejected peer.
     refused: watch::Sender<Vec<(NodeId, Peer)>>,
-    /// What comes of requests gets lost.
+    /// Whether replies to commands are dropped.
     swallows_outcomes: bool,
-    /// The calls that were made meanwhile and are no questions.
+    /// The calls made in that mode, excluding queries.
     requests: BTreeSet<u64>,
-    /// The part of this number gets lost, once in each copy of rows.
+    /// The part that is dropped once in each snapshot transfer.
     loses_part: Option<u32>,
-    /// The copies that have lost it, by their senders.
+    /// The transfers that have lost that part, by sender.
     torn: BTreeSet<(NodeId, u64)>,
 }
 
@@ -72,12 +72,12 @@ impl Cable {
         self.0.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What `node` sends by.
+    /// The links through which `node` sends.
     pub fn links(&self, node: NodeId) -> Links {
         Links::new(Arc::new(Plug { node, cable: self.clone() }))
     }
 
-    /// `hears` hears for `node` from now on.
+    /// Delivers the frames for `node` to `hears` from now on.
     pub fn plug_in(&self, node: NodeId, hears: Arc<dyn FrameHandler>) {
         let (ear, mut said) = mpsc::channel(ROOM);
         self.lock().ears.insert(node, ear);
@@ -115,7 +115,7 @@ impl Cable {
         is_up && !swallows
     }
 
-    /// A session between two nodes begins.
+    /// Opens a session between two nodes.
     pub fn connect(&self, a: NodeId, b: NodeId) {
         let mut inside = self.lock();
         inside.sessions += 1;
@@ -125,7 +125,7 @@ impl Cable {
         inside.say(b, Said::Connected(peer(a)));
     }
 
-    /// To `a`, its session with `b` is one with another process of that node from now on. Returns when it refuses that.
+    /// Makes `a` see a different process of node `b`, and waits until it rejects that process.
     pub async fn until_twin_is_refused(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
         let mut refused = {
             let inside = self.lock();
@@ -136,7 +136,7 @@ impl Cable {
         refused.wait_for(|refused| !refused.is_empty()).await.expect("the cable is there").clone()
     }
 
-    /// It ends, and what is on its way is lost.
+    /// Ends a session and drops its frames in flight.
     pub fn cut(&self, a: NodeId, b: NodeId) {
         let mut inside = self.lock();
         inside.up.remove(&pair(a, b));
@@ -144,28 +144,28 @@ impl Cable {
         inside.say(b, Said::Lost(peer(a)));
     }
 
-    /// Whether what comes of requests gets lost from now on; questions are answered.
+    /// Sets whether replies to commands are dropped. Query results are still delivered.
     pub fn swallow_outcomes(&self, swallows: bool) {
         self.lock().swallows_outcomes = swallows;
     }
 
-    /// From now on each copy of rows loses this part once.
+    /// Drops this part once in each snapshot transfer from now on.
     pub fn lose_part(&self, part: u32) {
         self.lock().loses_part = Some(part);
     }
 
-    /// How many copies have lost it.
+    /// The number of snapshot transfers that have lost a part.
     pub fn copies_torn(&self) -> usize {
         self.lock().torn.len()
     }
 
-    /// Waits until so many outcomes got lost.
+    /// Waits until `count` replies have been dropped.
     pub async fn swallowed(&self, count: usize) {
         let mut swallowed = self.0.swallowed.subscribe();
         swallowed.wait_for(|lost| *lost >= count).await.expect("the cable is there");
     }
 
-    /// Nothing is carried any more.
+    /// Stops all delivery.
     pub fn unplug(&self) {
         let mut inside = self.lock();
         let up: BTreeSet<(NodeId, NodeId)> = inside.up.keys().copied().collect();
@@ -184,7 +184,7 @@ impl Inner {
     }
 }
 
-/// One node's end.
+/// One node's endpoint.
 #[derive(Debug)]
 struct Plug {
     node: NodeId,

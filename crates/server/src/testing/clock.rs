@@ -1,6 +1,4 @@
-//! A wall clock that jumps while real time goes on.
-//!
-//! Not here: time that stands still (`platform::fault`).
+//! A wall clock that can jump while real time keeps running. `platform::fault` has a fully simulated clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +7,7 @@ use std::time::Duration;
 use platform::Clock;
 use platform::real::RealClock;
 
-/// The machine's clock, whose wall is so many seconds ahead.
+/// The real clock, with its wall time a number of seconds ahead.
 #[derive(Debug)]
 pub struct Ahead(RealClock, AtomicU64);
 

@@ -1,6 +1,4 @@
-//! Several nodes in one process, over lines that can be cut.
-//!
-//! Not here: what is tried with them (`node::cluster`, and `ingress`).
+//! Runs several nodes in one process, over links that can be cut, for the tests of `node::cluster` and `ingress`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -22,15 +20,15 @@ use crate::observe::metrics::Metrics;
 use crate::partition::messages::Unavailable;
 use crate::peers::gateway::Gateway;
 
-/// What must come true does so within this time, or the test fails.
+/// The timeout for any condition that a test waits for.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Everybody is connected to everybody who is there.
+/// A full mesh of the running nodes.
 #[derive(Debug)]
 pub struct Net {
     pub cable: Cable,
     pub there: Mutex<BTreeSet<NodeId>>,
-    /// How long its nodes serve without the seeds.
+    /// The node lease duration.
     pub lease: Duration,
     /// `storage.cache_bytes` of its nodes.
     pub cache: &'static str,
@@ -151,7 +149,7 @@ pub fn about(id: NodeId) -> RegisterNode {
 }
 
 impl Node {
-    /// Who takes part in a partition's group, as its leader says.
+    /// The membership of a partition's group, as its leader reports it.
     pub(crate) async fn members(
         &self,
         hub: HubId,
@@ -162,7 +160,7 @@ impl Node {
 }
 
 impl Member {
-    /// Another node, on an empty disk, as soon as the catalog has given it a number.
+    /// Starts another node on an empty disk, once the catalog has assigned its id.
     pub async fn with_another(&self, net: &Net, number: u8) -> Member {
         self.with_another_at(net, (number, "none")).await
     }
@@ -170,7 +168,7 @@ impl Member {
     pub async fn with_another_at(&self, net: &Net, (number, site): (u8, &str)) -> Member {
         let id = NodeId(number.into());
         let mut known = self.node.known();
-        // The first number is for the node that the cluster began with.
+        // The founding node must get the first id.
         known.wait_for(|layout| !layout.nodes.is_empty()).await.expect("the node is there");
         let join = RegisterNode { join: vec![number; 16].into(), ..about(id) };
         let given = self.node.register(join).await.expect("the catalog answers").expect("it may join");
@@ -182,12 +180,12 @@ impl Member {
         self.node.hub("orders").await.expect("the hub opens")
     }
 
-    /// Waits until it serves, or does not.
+    /// Waits until the node's serving state equals `serves`.
     pub async fn serves(&self, serves: bool) {
         until(async || self.node.serves() == serves).await;
     }
 
-    /// Ends without a word to anybody.
+    /// Stops the node without notifying its peers, and returns its disk.
     pub async fn end(self, net: &Net) -> platform::fault::SimDisk {
         net.leave(self.id);
         drop(self.stop);
@@ -196,8 +194,8 @@ impl Member {
         self.disk
     }
 
-    /// Waits until every partition of the hub, and the catalog, has so many voters and nobody else, and
-    /// this node has kept that they are placed.
+    /// Waits until the catalog and every partition of the hub have exactly `count` members, all voters, and this node
+    /// has cached their placement.
     pub async fn has_voters(&self, count: usize) {
         let settled = async {
             let hub = self.hub().await;
@@ -215,7 +213,7 @@ impl Member {
                     }
                     let mut known = self.node.known();
                     known.borrow_and_update();
-                    // Members change without the catalog, too.
+                    // Membership also changes without a catalog change.
                     drop(tokio::time::timeout(Duration::from_millis(50), known.changed()).await);
                 }
             }
@@ -224,7 +222,7 @@ impl Member {
     }
 }
 
-/// Waits for a state.
+/// Waits until a condition holds.
 pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
     let comes = async {
         let mut often = tokio::time::interval(Duration::from_millis(10));
@@ -249,7 +247,7 @@ pub fn instance(id: &str) -> InstanceId {
     InstanceId::parse(id).expect("an id")
 }
 
-/// Three nodes, all of them seeds.
+/// Starts three nodes, all of them seed nodes.
 pub async fn three(net: &Net) -> Vec<Member> {
     let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
     drop(first.hub().await);

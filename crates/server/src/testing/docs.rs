@@ -1,4 +1,4 @@
-//! Keeps generated pages in the repository equal to what the code says.
+//! Keeps the repository's generated pages in sync with the code.
 //!
 //! Test support only: a page is checked by default and written again with `UPDATE_DOCS=1`.
 

@@ -12,8 +12,8 @@ use engine::time::Timestamp;
 
 use crate::node::layout::Layout;
 
-/// Three nodes in two zones; of the hub `orders` partition 0 is on all three, partition 1 and the catalog
-/// on the first.
+/// Three nodes in two zones. Partition 0 of the hub `orders` is on all three; partition 1 and the catalog are on the
+/// first.
 pub fn layout() -> Layout {
     let node = |id: u64, zone: &str| NodeView {
         id: NodeId(id),

@@ -15,9 +15,9 @@ use platform::{Clock, Disk};
 
 use crate::observe::codes;
 
-/// The first edition that is noted: programs of the one before refuse a directory that names any.
+/// The first edition that is persisted. Binaries of the previous edition reject a directory that records one.
 const NOTED_SINCE: u32 = 4;
-/// A disk that has not taken the note is left alone for so long: every frame asks again, and its session waits.
+/// Retry delay after a failed write. Otherwise every frame would retry and block its session.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// A shared handle to the known cluster version.
@@ -27,7 +27,7 @@ pub struct Agreed {
     directory: Arc<Mutex<Option<Directory>>>,
 }
 
-/// That of the node log.
+/// The WAL directory, where the edition is persisted.
 #[derive(Debug)]
 struct Directory {
     disk: Arc<dyn Disk>,
@@ -37,7 +37,7 @@ struct Directory {
 }
 
 impl Default for Agreed {
-    /// Nobody is older.
+    /// Assumes that no node is older.
     fn default() -> Self {
         Self::at(EDITION)
     }
@@ -53,31 +53,31 @@ impl Agreed {
         Self { edition: Arc::new(AtomicU32::new(edition)), directory: Arc::default() }
     }
 
-    /// What all nodes know.
+    /// The edition that all nodes support.
     pub fn edition(&self) -> u32 {
         self.edition.load(Ordering::Relaxed)
     }
 
-    /// The oldest edition of a node that this one works with: the one before its own, until all know a later one.
+    /// The oldest edition accepted from a peer: the one before this binary's, until the cluster version is higher.
     pub fn oldest(&self) -> u32 {
         self.edition().max(EDITION - 1)
     }
 
-    /// The node log is open, and its directory has this edition: later ones are noted there.
+    /// Registers the open WAL's directory, which records edition `noted`. Later editions are persisted there.
     pub(crate) fn keep_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
         self.edition.fetch_max(noted, Ordering::Relaxed);
         *self.directory.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Directory { disk, clock, path, failed_at: None });
     }
 
-    /// The catalog says so, or a node that has heard it. It is not used unless the disk takes the note.
+    /// Raises the edition, as reported by the catalog or a peer. It takes effect only once it is persisted.
     pub fn hear(&self, edition: u32) {
         let edition = edition.min(EDITION);
         if edition <= self.edition() {
             return;
         }
         let mut directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
-        // Another may have been first.
+        // Another thread may have persisted it first.
         let is_to_note = edition >= NOTED_SINCE && edition > self.edition();
         let is_usable = !is_to_note || directory.as_mut().is_none_or(|directory| directory.note(edition));
         self.edition.fetch_max(if is_usable { edition } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
@@ -85,7 +85,7 @@ impl Agreed {
 }
 
 impl Directory {
-    /// Whether it is on the disk. Waits for that, once in an upgrade.
+    /// Persists the edition and returns whether that succeeded. Blocks on the disk, once per upgrade.
     fn note(&mut self, edition: u32) -> bool {
         if self.failed_at.is_some_and(|at| self.clock.monotonic() < at + AGAIN) {
             return false;
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_does_not_take_the_note_is_not_tried_with_every_frame() {
+    fn a_failed_edition_write_is_not_retried_on_every_frame() {
         let (disk, clock) = (SimDisk::new(1), Arc::new(SimClock::new(Duration::ZERO)));
         let (agreed, path) = (Agreed::not_yet(), PathBuf::from("/log"));
         disk.create_dir_all(&path).expect("room");

@@ -5,51 +5,51 @@
 
 use bytes::Bytes;
 
-/// The longest frame: an entry of the log is at most 32 MiB, and something goes around it.
+/// The maximum frame size: a log entry of up to 32 MiB, plus overhead.
 pub(crate) const FRAME_BYTES_MAX: usize = 40 << 20;
 
-/// Of an item for another node's worker: it has to fit into one frame.
+/// The maximum size of a work item for a remote worker, which must fit into one frame.
 pub(crate) const WORK_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
 
 /// One message of a session.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Frame {
-    /// What it says; `None`: something of a later version, to be ignored.
+    /// The payload. `None` for a later version's message, which is ignored.
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110, 130, 131, 132"
     )]
     pub kind: Option<Kind>,
-    /// The edition that its sender has heard all nodes to know; 0 from one of edition 3.
+    /// The cluster version as known to the sender; 0 from an edition 3 node.
     #[prost(uint32, tag = "100")]
     pub agreed: u32,
 }
 
-/// What a frame says.
+/// A frame's payload.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Kind {
     /// A message between replicas of a group.
     #[prost(message, tag = "1")]
     Raft(Raft),
-    /// Who leads a partition.
+    /// Announces the start or end of a partition's leadership.
     #[prost(message, tag = "2")]
     Leads(Leads),
-    /// A command or a question for a partition that the receiver leads.
+    /// A command or query for a partition that the receiver leads.
     #[prost(message, tag = "3")]
     Call(Call),
-    /// What came of a call.
+    /// The reply to a call.
     #[prost(message, tag = "4")]
     Told(Told),
-    /// A worker is connected to the sender and takes work of the receiver.
+    /// Registers one of the sender's workers for the receiver's work.
     #[prost(message, tag = "5")]
     Worker(Worker),
-    /// It takes none any more.
+    /// Unregisters such a worker.
     #[prost(message, tag = "6")]
     WorkerGone(WorkerGone),
     /// A work item for such a worker.
     #[prost(message, tag = "7")]
     Work(Work),
-    /// A worker has given an item back, or answered it in a way that cannot be used.
+    /// A worker abandoned an item or sent an invalid response.
     #[prost(message, tag = "8")]
     GivenBack(GivenBack),
     /// Reports usage of a hub's limits to its coordinator. From edition 5 on.
@@ -64,40 +64,40 @@ pub enum Kind {
     /// Subscribes to changes of an instance.
     #[prost(message, tag = "9")]
     Watch(Watch),
-    /// Nobody waits on it any more.
+    /// Cancels a subscription.
     #[prost(message, tag = "10")]
     Unwatch(Unwatch),
-    /// It has changed.
+    /// A watched instance has changed.
     #[prost(message, tag = "11")]
     Changed(Changed),
-    /// A part of a replica's rows.
+    /// A snapshot chunk.
     #[prost(message, tag = "12")]
     Rows(Rows),
-    /// Parts of rows that have arrived.
+    /// Acknowledges snapshot chunks.
     #[prost(message, tag = "13")]
     RowsTaken(RowsTaken),
-    /// The catalog has changed: ask it.
+    /// The catalog has changed and should be read again.
     #[prost(message, tag = "14")]
     CatalogMoved(CatalogMoved),
     /// The sender ends this session on purpose and will not lead anything.
     #[prost(message, tag = "15")]
     Leaving(Leaving),
-    /// Whom the sender hears.
+    /// The sender's reachable peers and health.
     #[prost(message, tag = "16")]
     Hears(Hears),
-    /// Where a partition is to be led.
+    /// Pins a partition's leadership to a node.
     #[prost(message, tag = "17")]
     Hold(Hold),
-    /// The sender asks a seed whether it may serve.
+    /// Requests a node lease from a seed node.
     #[prost(message, tag = "18")]
     AsksLease(AsksLease),
     /// Grants a node lease.
     #[prost(message, tag = "19")]
     GrantsLease(GrantsLease),
-    /// A group begins a new history: a seed is to keep that.
+    /// Asks a seed node to persist a group's new lineage.
     #[prost(message, tag = "20")]
     Begins(Begun),
-    /// A seed has kept it, and lets nobody serve any more who acts by an older one.
+    /// The seed node has persisted it, and no longer lets nodes serve under an older lineage.
     #[prost(message, tag = "21")]
     Began(Begun),
     /// A request to the receiving node itself, answered with [`Told`]. Nodes before edition 5 ignore it.
@@ -132,15 +132,14 @@ pub struct Raft {
     /// The sending replica.
     #[prost(uint64, tag = "4")]
     pub from: u64,
-    /// The receiving one.
+    /// The receiving replica.
     #[prost(uint64, tag = "5")]
     pub to: u64,
     #[prost(bytes = "bytes", tag = "6")]
     pub bytes: Bytes,
 }
 
-/// Whether the sender leads a partition. Said at the begin of a session for all that it leads, and
-/// with every change.
+/// Whether the sender leads a partition. Sent for each led partition when a session starts, and on every change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Leads {
     /// The hub, 0 for the catalog.
@@ -151,18 +150,18 @@ pub struct Leads {
     /// The group's lineage.
     #[prost(uint64, tag = "3")]
     pub lineage: u64,
-    /// The term of the leadership. A higher one wins, whatever comes when.
+    /// The leader's term. The highest wins, regardless of arrival order.
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// It has ended.
+    /// The leadership has ended.
     #[prost(bool, tag = "5")]
     pub ended: bool,
 }
 
-/// A command or a question for a partition.
+/// A command or query for a partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Call {
-    /// Given back in [`Told`]; 0: nobody waits.
+    /// Returned in [`Told`]; 0 if no reply is expected.
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// The hub, 0 for the catalog.
@@ -173,26 +172,26 @@ pub struct Call {
     /// A request (see `calls`), or empty.
     #[prost(bytes = "bytes", tag = "4")]
     pub request: Bytes,
-    /// A question (see `calls`), or empty.
+    /// A query (see `calls`), or empty.
     #[prost(bytes = "bytes", tag = "5")]
     pub question: Bytes,
-    /// The completion token that the request answers, or empty: its slot is free from now on.
+    /// The completion token of a worker's result, or empty. The receiver frees its slot.
     #[prost(string, tag = "6")]
     pub token: String,
 }
 
-/// What came of a [`Call`].
+/// The reply to a [`Call`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Told {
-    /// Of the call.
+    /// The call's number.
     #[prost(uint64, tag = "1")]
     pub call: u64,
-    /// The outcome, the answer or the reason why there is none (see `calls`).
+    /// The outcome, query result or error (see `calls`).
     #[prost(bytes = "bytes", tag = "2")]
     pub outcome: Bytes,
 }
 
-/// A worker that is connected to the sender. Said again with other slots, it replaces what was said.
+/// A worker that is connected to the sender. A later frame with other slots replaces the earlier one.
 #[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Worker {
@@ -201,10 +200,10 @@ pub struct Worker {
     pub worker: u64,
     #[prost(uint32, tag = "2")]
     pub hub: u32,
-    /// What it takes (see `calls`).
+    /// Its filter (see `calls`).
     #[prost(bytes = "bytes", tag = "3")]
     pub filter: Bytes,
-    /// Turns that the receiver may have with it at once.
+    /// The receiver's share of its turn slots.
     #[prost(uint32, tag = "4")]
     pub turns: u32,
     /// Slots for activities.
@@ -213,24 +212,24 @@ pub struct Worker {
     /// Slots for entity batches.
     #[prost(uint32, tag = "6")]
     pub batches: u32,
-    /// It reads a long past by itself.
+    /// It can stream a long history.
     #[prost(bool, tag = "7")]
     pub streams_past: bool,
-    /// The site that it is connected to; a node of an earlier version says none.
+    /// The worker's site. Older nodes omit it.
     #[prost(string, optional, tag = "8")]
     pub site: Option<String>,
     #[prost(string, tag = "9")]
     pub app: String,
-    /// It keeps orchestrations' code between their turns.
+    /// It caches orchestrations between their turns.
     #[prost(bool, tag = "10")]
     pub keeps_code: bool,
     /// It does so for short histories too. An edition 4 node ignores this.
     #[prost(bool, tag = "245")]
     pub keeps_short: bool,
-    /// How many items of all kinds the receiver may have with it at once; 0: as many as it has slots.
+    /// The receiver's limit on items across all kinds; 0 for none.
     #[prost(uint32, tag = "11")]
     pub at_once: u32,
-    /// Enough waits for it at the sender: no more is to be built for now. An older node passes over it.
+    /// The sender has a backlog for it, so the receiver should pause. Older nodes ignore this.
     #[prost(bool, tag = "12")]
     pub is_behind: bool,
     /// The largest work item that it accepts, if known. An edition 4 node applies its own limit.
@@ -297,21 +296,21 @@ pub struct Work {
     pub item: Bytes,
 }
 
-/// An item that a worker has not done.
+/// An item that a worker did not complete.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GivenBack {
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// Its completion token; empty where the worker named none.
+    /// Its completion token; empty if the worker sent none.
     #[prost(string, tag = "2")]
     pub token: String,
-    /// The answer cannot be used.
+    /// The response was invalid.
     #[prost(bool, tag = "3")]
     pub spoilt: bool,
     /// Without a token: the instance whose turn it was.
     #[prost(string, tag = "4")]
     pub instance: String,
-    /// What the worker calls it and has not registered; empty where that is not the reason.
+    /// The name that the worker reported as unregistered; empty for other causes.
     #[prost(string, tag = "5")]
     pub lacked: String,
 }
@@ -323,7 +322,7 @@ pub struct Watch {
     pub hub: u32,
     #[prost(string, tag = "2")]
     pub instance: String,
-    /// For its end only.
+    /// Notify only when the instance ends.
     #[prost(bool, tag = "3")]
     pub until_ended: bool,
 }
@@ -349,10 +348,10 @@ pub struct Changed {
     pub ended: bool,
 }
 
-/// A part of a replica's rows, for one that entries cannot bring up to date.
+/// A snapshot chunk, for a replica that the log cannot catch up.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Rows {
-    /// Chosen by the sender; parts of one copy share it.
+    /// The transfer's id, chosen by the sender.
     #[prost(uint64, tag = "1")]
     pub copy: u64,
     /// The hub, 0 for the catalog.
@@ -366,23 +365,23 @@ pub struct Rows {
     /// The receiving replica.
     #[prost(uint64, tag = "5")]
     pub to: u64,
-    /// Counted from 0.
+    /// The chunk number, starting at 0.
     #[prost(uint32, tag = "6")]
     pub part: u32,
     /// Rows, in order of their keys.
     #[prost(message, repeated, tag = "7")]
     pub rows: Vec<Row>,
-    /// In the first part: what the copy is of.
+    /// The snapshot's metadata, in the first chunk.
     #[prost(message, optional, tag = "8")]
     pub begin: Option<SnapshotBegin>,
-    /// In the last part: what all parts come to.
+    /// The snapshot's totals, in the last chunk.
     #[prost(message, optional, tag = "9")]
     pub end: Option<SnapshotEnd>,
-    /// It is no part but a question: so many were sent before it; which are there? Its own number is one that no
-    /// part has, so older nodes pass over it.
+    /// Makes this a probe that asks which chunks have arrived, and gives the number sent so far. Its `part` matches no
+    /// chunk, so older nodes ignore it.
     #[prost(uint32, optional, tag = "10")]
     pub asks_after: Option<u32>,
-    /// The sum of the checksums of all rows up to its last. Older nodes send none.
+    /// The sum of all row checksums up to the end of this chunk. Older nodes omit it.
     #[prost(fixed64, optional, tag = "11")]
     pub digest: Option<u64>,
 }
@@ -395,7 +394,7 @@ pub struct Row {
     pub value: Bytes,
 }
 
-/// The position of a copy, and who took part in the group then.
+/// A snapshot's position, and the membership at that position.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SnapshotBegin {
     /// The last entry in it.
@@ -404,18 +403,18 @@ pub struct SnapshotBegin {
     /// The consensus term of that entry.
     #[prost(uint64, tag = "2")]
     pub term: u64,
-    /// What the tables say of themselves.
+    /// The tables' metadata.
     #[prost(bytes = "bytes", tag = "3")]
     pub meta: Bytes,
     /// A `replication::Membership`.
     #[prost(bytes = "bytes", tag = "4")]
     pub members: Bytes,
-    /// Of all keys and values; 0 where the sender does not say.
+    /// Total bytes of keys and values; 0 if not reported.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
 }
 
-/// What all parts of a copy come to.
+/// Totals over all chunks of a snapshot.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SnapshotEnd {
     /// Total row count.
@@ -426,7 +425,7 @@ pub struct SnapshotEnd {
     pub digest: u64,
 }
 
-/// The receiver of a copy has written this part and all before.
+/// Acknowledges that this snapshot chunk and all earlier ones are written.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RowsTaken {
     /// See [`Rows::copy`].
@@ -434,15 +433,15 @@ pub struct RowsTaken {
     pub copy: u64,
     #[prost(uint32, tag = "2")]
     pub part: u32,
-    /// The copy is of no use to the receiver: stop sending.
+    /// The receiver rejects the snapshot, so the sender should stop.
     #[prost(bool, tag = "3")]
     pub refused: bool,
-    /// Answers [`Rows::asks_after`]: parts after `part` and below this one were lost.
+    /// Answers [`Rows::asks_after`]: chunks after `part` and below this one were lost.
     #[prost(uint32, tag = "4")]
     pub lost_below: u32,
 }
 
-/// Said by the node that leads the catalog.
+/// The catalog leader's notification of a change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CatalogMoved {
     /// The last entry applied.
@@ -450,33 +449,33 @@ pub struct CatalogMoved {
     pub index: u64,
 }
 
-/// The nodes with which the sender has a session, and what it knows. Said whenever that changes.
+/// The sender's connected peers and its status. Sent on every change.
 #[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Hears {
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: Vec<u64>,
-    /// The sender's edition; 0 is 1.
+    /// The sender's edition; 0 means 1.
     #[prost(uint32, tag = "2")]
     pub edition: u32,
     /// Writes that the sender has queued, see `crate::node::queued`.
     #[prost(uint32, tag = "3")]
     pub queued: u32,
-    /// Which process of each of `nodes`, in their order. Older nodes do not say.
+    /// The incarnation of each of `nodes`, in order. Older nodes omit it.
     #[prost(fixed64, repeated, tag = "4")]
     pub incarnations: Vec<u64>,
-    /// The sender's node log has failed, or it has stalled: none of its replicas takes part until it says otherwise.
+    /// The sender has stalled or its WAL has failed. Its replicas are unavailable until it clears this.
     #[prost(bool, tag = "5")]
     pub has_failed: bool,
-    /// The sender's disk is slow: others had better lead. Older nodes do not say.
+    /// The sender's disk is slow, so other nodes should lead. Older nodes omit it.
     #[prost(bool, tag = "6")]
     pub is_slow: bool,
-    /// The same of its links.
+    /// The same for its network links.
     #[prost(bool, tag = "7")]
     pub has_slow_links: bool,
 }
 
-/// A person wants a partition to be led by a node for a while.
+/// An operator's request to pin a partition's leadership to a node temporarily.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Hold {
     #[prost(uint32, tag = "1")]
@@ -485,40 +484,40 @@ pub struct Hold {
     pub partition: u32,
     #[prost(uint64, tag = "3")]
     pub node: u64,
-    /// For so long; 0: not any more.
+    /// The pin's duration; 0 removes it.
     #[prost(uint32, tag = "4")]
     pub seconds: u32,
 }
 
-/// A node asks a seed whether it may go on to serve.
+/// A node lease request to a seed node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct AsksLease {
-    /// When, in microseconds by a clock of the sender's own. Given back as it is.
+    /// The request time in microseconds on the sender's clock. The reply echoes it.
     #[prost(uint64, tag = "1")]
     pub asked: u64,
-    /// A mark of the lineages that it knows of.
+    /// A fingerprint of the lineages that the sender knows.
     #[prost(fixed64, tag = "2")]
     pub mark: u64,
 }
 
-/// A seed lets a node serve.
+/// A seed node's grant of a node lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GrantsLease {
     /// See [`AsksLease::asked`].
     #[prost(uint64, tag = "1")]
     pub asked: u64,
-    /// For so many microseconds from then on.
+    /// The lease's duration in microseconds, counted from `asked`.
     #[prost(uint64, tag = "2")]
     pub length: u64,
-    /// Groups that have begun a new history, where the node does not know of all.
+    /// Groups with a new lineage, if the requester does not know all of them.
     #[prost(message, repeated, tag = "3")]
     pub lineages: Vec<Begun>,
-    /// What the seed's wall clock shows, in microseconds since 1970; 0: it does not say.
+    /// The seed node's wall-clock time in microseconds since 1970; 0 if not reported.
     #[prost(uint64, tag = "4")]
     pub wall: u64,
 }
 
-/// A group that has begun a new history.
+/// A group that has started a new lineage.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Begun {
     /// The hub, 0 for the catalog.
@@ -526,12 +525,12 @@ pub struct Begun {
     pub hub: u32,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The lineage of that history. Older ones count no more.
+    /// The new lineage, which supersedes older ones.
     #[prost(uint64, tag = "3")]
     pub lineage: u64,
 }
 
-/// The sender stops.
+/// The sender is shutting down.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Leaving {}
 

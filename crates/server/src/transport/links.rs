@@ -14,14 +14,14 @@ use super::frame::Frame;
 /// A frame's send queue. Separate lanes keep snapshots from delaying heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Consensus, calls and work items, in the order they were sent while little waits. What keeps its order
-    /// always: `net::fair`.
+    /// Raft messages, calls and work items, in send order while the queue is short. `net::fair` defines which frames
+    /// are never reordered.
     Urgent,
-    /// Rows of a replica that is far behind, in the order they were sent.
+    /// Snapshot chunks, in send order.
     Bulk,
 }
 
-/// Who is at the other end of a session.
+/// The remote end of a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
     /// Its number in the catalog.
@@ -30,32 +30,31 @@ pub struct Peer {
     pub incarnation: u64,
 }
 
-/// What carries frames.
+/// A transport for frames.
 pub trait Carrier: Send + Sync + std::fmt::Debug {
-    /// Queues a frame and never blocks; `false`: there is no session, or its queue is full, and the
-    /// frame is gone.
+    /// Queues a frame without blocking. Drops it and returns `false` if there is no session or the queue is full.
     fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool;
     /// Ends the session with a node, if there is one; another may begin.
     fn cut(&self, _node: NodeId) {}
-    /// Has no session with these processes from now on, in place of those that were named before.
+    /// Blocks sessions with these processes, replacing the previous set.
     fn refuse(&self, _peers: BTreeSet<Peer>) {}
-    /// For fault injection: has no session with these nodes, in place of those that were named before.
+    /// For fault injection: blocks sessions with these nodes, replacing the previous set.
     fn sever(&self, _nodes: BTreeSet<NodeId>) {}
 }
 
-/// What becomes of what is heard. Called from the session's task: implementations only post.
+/// Handles session events and incoming frames. Called from the session's task, so it must only enqueue.
 pub trait FrameHandler: Send + Sync + std::fmt::Debug {
     /// A session begins.
     fn connected(&self, peer: Peer);
-    /// A frame of a session has come.
+    /// A frame was received.
     fn heard(&self, from: NodeId, frame: Frame);
-    /// The session has ended: what was sent and not answered may have arrived or not.
+    /// The session has ended. Unanswered frames may or may not have arrived.
     fn lost(&self, peer: Peer);
-    /// Another node says that this one was removed.
+    /// A peer reports that this node was removed.
     fn removed(&self) {}
 }
 
-/// A handle to what carries frames; a node without others has one that carries nothing.
+/// A handle to the carrier. In a single-node deployment it sends nothing.
 #[derive(Debug, Clone)]
 pub struct Links {
     carrier: Option<Arc<dyn Carrier>>,
@@ -63,7 +62,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// Over this carrier.
+    /// Creates links over this carrier.
     pub fn new(carrier: Arc<dyn Carrier>) -> Self {
         Self { carrier: Some(carrier), agreed: Agreed::not_yet() }
     }
@@ -73,12 +72,12 @@ impl Links {
         Self { carrier: None, agreed: Agreed::not_yet() }
     }
 
-    /// What all nodes know. Each frame says it.
+    /// The cluster version, which each frame carries.
     pub(crate) fn agreed(&self) -> &Agreed {
         &self.agreed
     }
 
-    /// Whether there may be anybody to speak to.
+    /// Whether this node can have peers.
     pub fn are_some(&self) -> bool {
         self.carrier.is_some()
     }

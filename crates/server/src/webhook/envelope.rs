@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use crate::observe::rfc3339;
 
-/// How events look.
+/// The envelope format of a webhook body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// CloudEvents 1.0, one JSON object; with several in a post a JSON array.
+    /// CloudEvents 1.0: a JSON object, or a JSON array for batches.
     CloudEvents,
     /// The array that Event Grid delivers, with the fields of Durable Functions.
     EventGrid,
@@ -20,15 +20,15 @@ pub enum Format {
     EventGridTopic,
 }
 
-/// Where an event comes from.
+/// The source of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// The task hub.
     pub hub: String,
-    /// Its number in the catalog, because names may be used again.
+    /// The hub's id, because names can be reused.
     pub hub_id: u32,
     pub partition: u32,
-    /// Its history of the world.
+    /// The partition's lineage.
     pub lineage: u64,
 }
 
@@ -39,7 +39,7 @@ impl Origin {
     }
 }
 
-/// The word for what became of an instance or a lease.
+/// The name of an instance or lease event type.
 pub fn word(what: Lifecycle) -> &'static str {
     match what {
         Lifecycle::Started => "started",
@@ -76,13 +76,13 @@ pub fn word(what: Lifecycle) -> &'static str {
     }
 }
 
-/// Reads the word.
+/// Parses the name of an event type.
 pub fn parse(text: &str) -> Option<Lifecycle> {
     Lifecycle::ALL.into_iter().find(|what| api::is_keyword(text, word(*what)))
 }
 
-/// A body and its type. `batch`: so many events a post may have. That decides its shape, so that a receiver does not
-/// meet another one with the first burst.
+/// Builds a body and its content type. The shape depends on the configured `batch` limit, not on the number of events,
+/// so that it does not change with the first burst.
 pub fn body(
     (format, batch): (Format, usize),
     origin: &Origin,
@@ -116,7 +116,7 @@ fn time(event: &LifecycleEvent) -> String {
     rfc3339::format(event.at.seconds(), event.at.nanos())
 }
 
-/// The event as CloudEvents has it; the feed in the API shows the same.
+/// Formats an event as a CloudEvent. The feed API returns the same form.
 pub fn cloud_event(origin: &Origin, event: &LifecycleEvent) -> Value {
     let (kind, subject, data) = match &event.lease {
         Some(lease) => ("lease", site(event.what, lease), lease_data(("hub", origin), event.what, lease)),
@@ -155,13 +155,13 @@ fn instance_data(origin: &Origin, event: &LifecycleEvent) -> Value {
     })
 }
 
-/// The site that an event of a lease is about.
+/// The site that a lease event concerns.
 fn site(what: Lifecycle, lease: &LeaseEvent) -> &str {
     let is_of_the_first = matches!(what, Lifecycle::Released | Lifecycle::Lost | Lifecycle::RefusedWorker);
     if is_of_the_first { &lease.from } else { &lease.to }
 }
 
-/// `name`: how the hub is called.
+/// `name` is the JSON key for the hub's name.
 fn lease_data((name, origin): (&str, &Origin), what: Lifecycle, lease: &LeaseEvent) -> Value {
     let is_about_apps = matches!(what, Lifecycle::RefusedWorker | Lifecycle::SeveralApps);
     let mut data = json!({
@@ -182,7 +182,7 @@ fn lease_data((name, origin): (&str, &Origin), what: Lifecycle, lease: &LeaseEve
     data
 }
 
-/// Statuses as Durable Functions calls them; it has no events for the later ones, and none for leases.
+/// The status names of Durable Functions. It has no events for those after `Terminated`, or for leases.
 fn grid_status(what: Lifecycle) -> &'static str {
     match what {
         Lifecycle::Started => "Running",
@@ -249,7 +249,7 @@ fn grid_event(origin: &Origin, event: &LifecycleEvent) -> Value {
     })
 }
 
-/// The word for why a lease moved.
+/// The name of a lease move's cause.
 pub fn cause(cause: i32) -> &'static str {
     match LeaseCause::try_from(cause) {
         Ok(LeaseCause::Created) => "created",
@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_of_a_lease_says_which_site_it_is_about() {
+    fn lease_event_names_the_affected_site() {
         let origin = Origin { hub: "orders".to_owned(), hub_id: 2, partition: 0, lineage: 1 };
         let lease = LeaseEvent {
             epoch: 5,
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_has_a_word_of_its_own() {
+    fn every_event_type_has_a_unique_name() {
         assert!(Lifecycle::ALL.into_iter().all(|what| parse(word(what)) == Some(what)));
     }
 }

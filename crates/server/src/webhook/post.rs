@@ -20,22 +20,22 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::observe::codes;
 use crate::observe::log::with_causes;
 
-/// Of the body of an answer so much is read, and for so long: only a connection that is read to the end is used again.
+/// Size and time limits for draining a response body. A connection is reused only if its body is fully read.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_WAIT: Duration = Duration::from_secs(1);
-/// What the addresses of a receiver's name share. Without it, each post would wait for a dead one until its time is over.
+/// The connect timeout, shared among a host's addresses. Without it, a dead address would time out every request.
 const CONNECT_MAX: Duration = Duration::from_secs(8);
 
 /// Connections to receivers, shared by all subscriptions of a node.
 pub(crate) type Connections = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
-/// Connections that trust what this system does; its authorities are read only where receivers are reached by
-/// https. So many of each receiver stay open between posts.
+/// Creates a pool that trusts the system's CAs, which are loaded only if `by_https`. It keeps up to `idle_max` idle
+/// connections per receiver.
 pub(crate) fn connect(by_https: bool, idle_max: usize) -> Connections {
     connections(if by_https { system_authorities() } else { RootCertStore::empty() }, idle_max)
 }
 
-/// Connections that trust certificates of these authorities.
+/// Creates a pool that trusts these CAs.
 fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
     let config = ClientConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
@@ -53,8 +53,7 @@ fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
     Client::builder(TokioExecutor::new()).pool_max_idle_per_host(idle_max).build(connector)
 }
 
-/// The authorities that this system trusts, or those in the files that `SSL_CERT_FILE` and
-/// `SSL_CERT_DIR` name.
+/// The system's trusted CAs, or those named by `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 fn system_authorities() -> RootCertStore {
     let found = rustls_native_certs::load_native_certs();
     let mut authorities = RootCertStore::empty();
@@ -66,17 +65,17 @@ fn system_authorities() -> RootCertStore {
     authorities
 }
 
-/// What is sent.
+/// A webhook request.
 #[derive(Debug)]
 pub(crate) struct Post {
     pub(crate) url: Uri,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: String,
-    /// Held for as long as its connection is.
+    /// Held while the request occupies its connection.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Sends it and waits for the answer's head.
+/// Sends a request and waits for the response head.
 pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duration) -> Outcome {
     match exchange(connections, post, HeaderMap::new(), timeout).await {
         Ok(head) => judged(head.status),
@@ -84,7 +83,7 @@ pub(crate) async fn send(connections: &Connections, post: Post, timeout: Duratio
     }
 }
 
-/// Sends it with further headers, and returns the head of the response.
+/// Sends a request with extra headers, and returns the response head.
 pub(crate) async fn exchange(
     connections: &Connections,
     post: Post,
@@ -103,7 +102,7 @@ pub(crate) async fn exchange(
     match tokio::time::timeout(timeout, connections.request(request)).await {
         Ok(Ok(response)) => {
             let (head, body) = response.into_parts();
-            // Nobody waits for it: some receivers send it 40 ms after the head.
+            // Drain the body in the background: some receivers send it 40 ms after the head.
             tokio::spawn(async move {
                 let _read =
                     tokio::time::timeout(BODY_WAIT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
@@ -116,7 +115,7 @@ pub(crate) async fn exchange(
     }
 }
 
-/// What a receiver would answer to every repeat as well is no reason to repeat.
+/// Classifies a status. One that every retry would also get is a permanent refusal.
 pub(crate) fn judged(status: StatusCode) -> Outcome {
     let why = format!("answered {status}");
     match status {
@@ -130,14 +129,14 @@ pub(crate) fn judged(status: StatusCode) -> Outcome {
     }
 }
 
-/// What a post came to.
+/// The outcome of a webhook request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The receiver has it.
+    /// The receiver accepted it.
     Taken,
-    /// The receiver will never take it.
+    /// The receiver rejected it permanently.
     Refused(String),
-    /// Nobody knows whether it arrived, or it is to be sent again.
+    /// The outcome is unknown, or the failure is retryable.
     Failed(String),
 }
 
@@ -158,7 +157,7 @@ mod tests {
         while !request.ends_with(b"{}") && stream.read_buf(&mut request).await.is_ok_and(|read| read > 0) {}
     }
 
-    /// Takes every post, over TLS; its port and its certificate.
+    /// Starts a TLS receiver that accepts every request. Returns its port and certificate.
     async fn receiver() -> (u16, CertificateDer<'static>) {
         let key = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let certificate = key.cert.der().clone();
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_receiver_by_https_is_reached_only_where_its_certificate_is_trusted() {
+    async fn https_receiver_requires_a_trusted_certificate() {
         let (port, certificate) = receiver().await;
         let post = async |trusted: &[&CertificateDer<'static>]| {
             let mut authorities = RootCertStore::empty();
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_used_again_although_the_body_of_an_answer_comes_after_its_head() {
+    async fn connection_is_reused_even_if_the_response_body_is_delayed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let url: Uri =
             format!("http://{}/", listener.local_addr().expect("it is bound")).parse().expect("a URL");

@@ -8,9 +8,9 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
-/// What a secret begins with.
+/// The prefix of an encoded secret.
 const PREFIX: &str = "whsec_";
-/// Bytes of a secret.
+/// The valid lengths of a decoded secret.
 const BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 
 /// A key that receiver and sender share.
@@ -24,7 +24,7 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// Reads `whsec_` and 24 to 64 bytes in base 64.
+    /// Parses `whsec_` followed by 24 to 64 bytes in base64.
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(PREFIX)?.trim_end_matches('=');
         let digits = digits.replace('-', "+").replace('_', "/");
@@ -45,14 +45,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signature_is_the_one_of_the_published_example() {
+    fn signature_matches_the_published_example() {
         let secret = Secret::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a secret");
         let signed = secret.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, r#"{"test": 2432232314}"#);
         assert_eq!(signed, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]
-    fn what_is_short_or_no_base_64_is_no_secret() {
+    fn short_or_non_base64_secret_is_rejected() {
         for text in ["", "whsec_", "whsec_c2hvcnQ=", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_!!!!"] {
             assert_eq!(Secret::parse(text), None, "{text}");
         }

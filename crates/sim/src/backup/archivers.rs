@@ -23,7 +23,7 @@ use super::tasks::{Run, unless, until};
 use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
 
-/// Of the only backup configuration in a run.
+/// The generation of a run's only backup configuration.
 pub(super) const GENERATION: u64 = 1;
 const INTERVAL: Micros = 30 * MS;
 const SEGMENT_BYTES: usize = 2 << 10;

@@ -143,7 +143,7 @@ impl Run {
         unless(|| self.now() > end, work).await
     }
 
-    /// Sends an event to one of the nodes that believe they lead.
+    /// Sends an event to one of the nodes that consider themselves leader.
     async fn call(
         &self,
         partition: PartitionId,

@@ -14,13 +14,13 @@ use engine::partition::effect::Durability;
 use super::committed::Committed;
 use crate::violation::{Violation, require};
 
-/// Activities that were handed out ahead of the log, in a speculative hub.
+/// Activities that a speculative hub dispatched before their scheduling entry committed.
 #[derive(Debug, Default)]
 pub struct Ahead(BTreeSet<(PartitionId, ActivityKey)>);
 
 impl Ahead {
-    /// An activity is handed out where `committed` is how far its partition's log is known to be
-    /// durable. Returns whether it runs ahead.
+    /// Checks an activity dispatched when its partition's known commit index is `committed`. Returns whether it is
+    /// speculative.
     pub fn on_handed_out(
         &mut self,
         partition: PartitionId,
@@ -38,7 +38,7 @@ impl Ahead {
         Ok(ahead)
     }
 
-    /// How many of them stand in no log, as far as one can tell; forgets all.
+    /// Clears the recorded activities, and returns how many had a scheduling entry known to be lost.
     pub fn take_lost(&mut self, committed: &Committed) -> u64 {
         let all = std::mem::take(&mut self.0);
         let lost = all.iter().filter(|(partition, key)| committed.is_lost(*partition, key.index, key.term));

@@ -23,12 +23,12 @@ impl Catalog {
         self.last.values().next_back().map(|(_, rows)| rows)
     }
 
-    /// Whether nobody has shown the rows after this entry, or after a later one of its term.
+    /// Whether neither this entry nor a later one of its term has been checked.
     pub fn is_new(&self, id: LogId) -> bool {
         self.last.get(&id.term).is_none_or(|(index, _)| *index < id.index)
     }
 
-    /// These are all rows after an entry that is new.
+    /// Checks the complete rows after a new entry.
     pub fn on_applied(&mut self, id: LogId, rows: WorkingSet) -> Result<(), Violation> {
         let before = self.last.get(&id.term).map(|(_, before)| before);
         let unsound = check(&rows).or_else(|| check_between(before?, &rows));

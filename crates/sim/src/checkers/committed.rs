@@ -27,19 +27,19 @@ impl Committed {
         self.highest.remove(&partition);
     }
 
-    /// How far any replica is known to have committed: what a read must see from here on.
+    /// The highest known commit index of any replica, which later reads must cover.
     pub fn highest(&self, partition: PartitionId) -> u64 {
         self.highest.get(&partition).copied().unwrap_or(0)
     }
 
-    /// A query that was asked when `highest` was committed is answered from a log of `position`.
+    /// Checks a query issued at commit index `highest` and answered at log index `position`.
     pub fn on_read(&self, partition: PartitionId, highest: u64, position: u64) -> Result<(), Violation> {
         require(position >= highest, "ReadsAreFresh", || {
             format!("{partition:?} is read at {position}, {highest} was committed before the question")
         })
     }
 
-    /// Rows of `position` are said to be whole as of a time at which `highest` was committed.
+    /// Checks a stale read at `position` that claims to be complete as of a time when `highest` was committed.
     pub fn on_shown(&self, partition: PartitionId, highest: u64, position: u64) -> Result<(), Violation> {
         require(position >= highest, "AgesAreHonest", || {
             format!("{partition:?} is shown at {position} with an age at which {highest} was committed")
@@ -53,7 +53,7 @@ impl Committed {
         upto.is_some_and(|(_, committed)| *committed > term)
     }
 
-    /// A replica says that `id` is committed.
+    /// Checks an entry that a replica reports as committed.
     pub fn on_committed(&mut self, partition: PartitionId, node: usize, id: LogId) -> Result<(), Violation> {
         if id.index == 0 {
             return Ok(());

@@ -12,9 +12,9 @@ use crate::violation::{Violation, require};
 #[derive(Debug, Default)]
 pub struct Deliveries {
     received: BTreeMap<(PartitionId, u64), LifecycleEvent>,
-    /// The last number that each instance's events have reached.
+    /// The highest event number received for each instance.
     last: BTreeMap<(PartitionId, String), u64>,
-    /// These may come after later ones.
+    /// Rejected events, which may arrive out of order.
     refused: BTreeSet<(PartitionId, u64)>,
 }
 
@@ -24,7 +24,7 @@ impl Deliveries {
         self.refused.extend(events.iter().map(|event| (partition, event.number)));
     }
 
-    /// The receiver got these.
+    /// Checks events that the receiver accepted.
     pub fn on_received(
         &mut self,
         partition: PartitionId,
@@ -48,7 +48,7 @@ impl Deliveries {
         Ok(())
     }
 
-    /// These were told in all.
+    /// Checks that every published event was received.
     pub fn check_all(&self, partition: PartitionId, told: &[LifecycleEvent]) -> Result<(), Violation> {
         for event in told {
             let received = self.received.get(&(partition, event.number));

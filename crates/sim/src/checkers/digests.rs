@@ -14,7 +14,7 @@ pub struct Digests {
 }
 
 impl Digests {
-    /// A replica that has applied everything up to `id` has this digest.
+    /// Checks the digest of a replica that has applied everything up to `id`.
     pub fn on_digest(
         &mut self,
         partition: PartitionId,

@@ -24,13 +24,13 @@ impl Elections {
         })
     }
 
-    /// Everything a replica wrote while it was in `term` is durable; whether that term is a new one.
+    /// Records that a replica's writes in `term` are durable. Returns whether the term is new.
     pub fn on_durable(&mut self, partition: PartitionId, replica: u64, term: u64) -> bool {
         let durable = self.durable.entry((partition, replica)).or_default();
         std::mem::replace(durable, term.max(*durable)) < term
     }
 
-    /// What was called durable so far may not be.
+    /// Discards the recorded durable terms, because a disk may have lost synced writes.
     pub fn on_lied(&mut self) {
         self.durable.clear();
     }

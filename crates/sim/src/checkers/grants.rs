@@ -16,13 +16,13 @@ pub struct Grants {
     raised: BTreeMap<PartitionId, LeaseEpoch>,
     /// Partitions whose placement changed for an unresponsive node during a replica move.
     turned: BTreeSet<PartitionId>,
-    /// And those that were placed without a damaged one.
+    /// Partitions from which a corrupt replica was evicted.
     given_up: BTreeSet<PartitionId>,
-    /// Replicas of each partition, at any time.
+    /// The lowest replica count ever requested.
     fewest_wanted: Option<u64>,
-    /// The most nodes that a move was to put each on.
+    /// The most nodes that any move requested, per partition.
     most_placed: BTreeMap<PartitionId, u64>,
-    /// How far each has grown, and as of which entry.
+    /// Each partition's peak voter count, and the index of its latest report.
     most_voters: BTreeMap<PartitionId, (u64, u64)>,
 }
 
@@ -33,7 +33,7 @@ impl Grants {
         *raised = epoch.max(*raised);
     }
 
-    /// The catalog says that an epoch is granted.
+    /// Checks an epoch that the catalog reports as granted.
     pub fn on_granted(
         &self,
         mut partitions: impl Iterator<Item = PartitionId>,
@@ -50,18 +50,18 @@ impl Grants {
         self.turned.insert(partition);
     }
 
-    /// The hub is to have so many replicas of each partition.
+    /// Records the hub's requested replica count.
     pub fn on_wanted(&mut self, replicas: u64) {
         self.fewest_wanted = Some(self.fewest_wanted.unwrap_or(replicas).min(replicas));
     }
 
-    /// A move to so many nodes is asked for.
+    /// Records a requested move onto this many nodes.
     pub fn on_moved(&mut self, partition: PartitionId, nodes: usize) {
         let most = self.most_placed.entry(partition).or_default();
         *most = (nodes as u64).max(*most);
     }
 
-    /// A damaged replica is to go before another comes.
+    /// Records that a corrupt replica is evicted before its replacement joins.
     pub fn on_given_up(&mut self, partition: PartitionId) {
         self.given_up.insert(partition);
     }
@@ -80,11 +80,11 @@ impl Grants {
         let voters = members.voters.len() as u64;
         let (most, newest) = self.most_voters.entry(partition).or_insert((voters, index));
         if index < *newest {
-            // It leads no more, and does not know.
+            // The report is from a stale leader.
             return Ok(());
         }
         *newest = index;
-        // It has not grown by one that takes another's place: to an even number, or beyond what was placed.
+        // A replacement is not growth, so ignore a voter that makes the count even or exceeds the placement.
         let placed = self.most_placed.get(&partition).copied().unwrap_or(0);
         *most = (voters - (1 - voters % 2)).min(placed).max(*most);
         let whole = self.fewest_wanted.unwrap_or(0).min(*most);

@@ -12,7 +12,7 @@ use engine::time::Timestamp;
 
 use crate::violation::{Violation, require};
 
-/// The past of one execution, as the last worker saw it.
+/// An execution's history as last sent to a worker.
 #[derive(Debug)]
 struct Past {
     term: u64,
@@ -21,42 +21,42 @@ struct Past {
     started_at: Timestamp,
 }
 
-/// One turn as it is given to a worker.
+/// A turn dispatched to a worker.
 #[derive(Debug)]
 pub struct Given<'a> {
     /// The instance's id.
     pub instance: &'a str,
-    /// Which execution.
+    /// The execution's id.
     pub execution: &'a str,
-    /// Which turn.
+    /// The turn's number.
     pub turn: u64,
-    /// The leadership that gives it.
+    /// The term of the dispatching leader.
     pub term: u64,
     /// The time of its `OrchestratorStarted`.
     pub started_at: Timestamp,
-    /// The past, as stored.
+    /// The past events in their stored encoding.
     pub past: &'a [u8],
     /// Past and new events.
     pub events: &'a [HistoryEvent],
 }
 
-/// What was given so far.
+/// The histories dispatched so far.
 #[derive(Debug, Default)]
 pub struct Histories {
     pasts: BTreeMap<String, Past>,
-    /// How often an event was sent by calls that cannot be told apart, by payload.
+    /// How often each payload was sent without a request id.
     unnamed: BTreeMap<String, u64>,
 }
 
 impl Histories {
-    /// A worker is given a turn.
+    /// Checks a dispatched turn.
     pub fn on_turn(&mut self, given: &Given<'_>) -> Result<(), Violation> {
         self.once(given)?;
         given.events.iter().try_for_each(|event| not_early(given, event))?;
         self.appended(given)
     }
 
-    /// An event is sent so often by a call that cannot be told from its repetition.
+    /// Records `times` deliveries of an event without a request id, which cannot be deduplicated.
     pub fn on_raised(&mut self, payload: &str, times: u64) {
         *self.unnamed.entry(payload.to_owned()).or_default() += times;
     }
@@ -98,7 +98,7 @@ impl Histories {
     }
 }
 
-/// What an event is the one and only of, in its execution.
+/// A key for the event that must be unique within its execution.
 fn identity(event: &HistoryEvent) -> Option<String> {
     Some(match event.kind.as_ref()? {
         EventKind::ExecutionStarted(_) => "start".to_owned(),

@@ -19,11 +19,11 @@ use storage::Record;
 
 use crate::violation::{Violation, require};
 
-/// Who took part in each group, and what replicas have said of it.
+/// Each group's observed memberships, and what its replicas reported.
 #[derive(Debug, Default)]
 pub struct Members {
     seen: BTreeMap<(PartitionId, u64), Membership>,
-    /// What each replica has called settled last, and an index as of which there were others still.
+    /// Each replica's last settled membership, and a lower bound on the index at which it took effect.
     settled: BTreeMap<(PartitionId, u64), (Membership, u64)>,
     /// Each replica's durable compaction index.
     compacted: BTreeMap<(PartitionId, u64), u64>,
@@ -52,7 +52,7 @@ impl Members {
         Ok(())
     }
 
-    /// A replica was opened with a disk that has kept its word.
+    /// Checks a replica opened from a disk that lost no synced writes.
     pub fn on_opened(&self, partition: PartitionId, group: &Group) -> Result<(), Violation> {
         let (replica, commit) = (group.replica().0, group.commit());
         let Some((members, least)) = self.settled.get(&(partition, replica)) else { return Ok(()) };
@@ -75,7 +75,7 @@ impl Members {
         }
     }
 
-    /// Rows of this position take the place of a replica's.
+    /// Checks the installation of a snapshot at `index`.
     pub fn on_installed(&self, partition: PartitionId, replica: u64, index: u64) -> Result<(), Violation> {
         let compacted = self.compacted.get(&(partition, replica)).copied().unwrap_or(0);
         require(compacted >= index, "InstalledIsDurable", || {
@@ -83,7 +83,7 @@ impl Members {
         })
     }
 
-    /// A witness, and a voter of its group whose disk has kept its word.
+    /// Checks a witness against a voter whose disk lost no synced writes.
     pub fn on_witness(
         &self,
         partition: PartitionId,

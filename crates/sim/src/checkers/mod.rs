@@ -104,18 +104,18 @@ pub mod serving;
 pub mod steps;
 pub(crate) mod unstored;
 
-/// All of them.
+/// All checkers of a run.
 #[derive(Debug, Default)]
 pub struct Checkers {
     /// Terms and their leaders.
     pub elections: elections::Elections,
-    /// Activities handed out before their turn was durable.
+    /// Activities dispatched before their turn was durable.
     pub ahead: ahead::Ahead,
     /// Committed positions.
     pub committed: committed::Committed,
     /// Lifecycle events at the receiver.
     pub deliveries: deliveries::Deliveries,
-    /// Who takes part in groups.
+    /// Group memberships.
     pub members: members::Members,
     /// The replicas that have entered idle mode.
     pub dozing: idle::IdleGroups,
@@ -127,13 +127,13 @@ pub struct Checkers {
     pub results: results::Results,
     /// Which site owns a partition.
     pub owners: owners::Owners,
-    /// What becomes of the hub's lease.
+    /// Transitions of the hub's lease.
     pub steps: steps::Steps,
     /// Leases that the catalog grants.
     pub grants: grants::Grants,
     /// Which nodes may act for their partitions.
     pub serving: serving::Serving,
-    /// What workers are given.
+    /// Histories sent to workers.
     pub histories: histories::Histories,
     /// How orchestrations end.
     pub outcomes: outcomes::Outcomes,

@@ -47,12 +47,12 @@ impl Outcomes {
         }
     }
 
-    /// A start was confirmed.
+    /// Records an acknowledged start.
     pub fn on_started(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().started = true;
     }
 
-    /// Whether a start was confirmed, or its effect was seen.
+    /// Whether a start was acknowledged or its effect observed.
     pub fn has_started(&self, instance: &str) -> bool {
         self.instances.get(instance).is_some_and(|known| known.started)
     }
@@ -62,33 +62,33 @@ impl Outcomes {
         self.instances.get(instance)?.ended.as_ref().map(|(status, _)| *status)
     }
 
-    /// A termination was asked for: from here on it may end so.
+    /// Records a termination request, after which the instance may be terminated.
     pub fn on_termination(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Termination);
     }
 
-    /// A purge was asked for: from here on it may be gone.
+    /// Records a purge request, after which the instance may be absent.
     pub fn on_purge(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Purge);
     }
 
-    /// A restart was asked for: from here on it may be open again.
+    /// Records a restart request, after which the instance may be running again.
     pub fn on_restart(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Restart);
     }
 
-    /// Its program fails until it is fixed.
+    /// Records that the instance's program fails until it is fixed.
     pub fn on_frail(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Frail);
     }
 
-    /// It is fixed and was rewound: from here on it must not fail.
+    /// Records that the instance was fixed and rewound, after which it must not fail.
     pub fn on_mended(&mut self, instance: &str) {
         self.instances.entry(instance.to_owned()).or_default().asked.remove(&Asked::Frail);
     }
 
-    /// A committed answer shows the instance, or that there is none. `expected`: what its program
-    /// comes to. Returns whether it has ended.
+    /// Checks a committed read of the instance, which may find nothing, against its program's `expected` output.
+    /// Returns whether it has ended.
     pub fn on_view(
         &mut self,
         instance: &str,

@@ -16,7 +16,7 @@ pub struct Owners {
 }
 
 impl Owners {
-    /// The leader of a term says who owns its partition from here on.
+    /// Checks the new owner that a partition's leader reports.
     pub fn on_owned(&mut self, partition: PartitionId, term: u64, owner: &Owner) -> Result<(), Violation> {
         let epoch = &owner.epoch;
         let last = self.last.insert((partition, term), *epoch).unwrap_or_default();

@@ -23,12 +23,12 @@ use crate::violation::{Violation, require};
 pub struct Records {
     logs: Model,
     limits: Limits,
-    /// The rows that left last for a member: in which term, and their position.
+    /// The term and index of the last snapshot sent to each member.
     carried: BTreeMap<(PartitionId, ReplicaId), (u64, u64)>,
 }
 
 impl Records {
-    /// For a process that has found these logs.
+    /// Starts from a process's recovered logs.
     pub fn new(groups: BTreeMap<GroupKey, GroupLog>, limits: Limits) -> Self {
         Self { logs: Model { groups }, limits, carried: BTreeMap::new() }
     }
@@ -38,12 +38,12 @@ impl Records {
         self.logs.groups.get(key)
     }
 
-    /// Rows of position `index` leave for a member.
+    /// Records that a snapshot at `index` is sent to a member.
     pub fn on_carried(&mut self, partition: PartitionId, leader: &Group, to: ReplicaId, index: u64) {
         self.carried.insert((partition, to), (leader.term(), index));
     }
 
-    /// A replica has given these out since it was looked at last.
+    /// Checks the records that a replica has emitted since the last call.
     pub fn on_records<'a>(
         &mut self,
         partition: PartitionId,
@@ -87,7 +87,7 @@ impl Records {
             return Ok(());
         }
         let commands = written::commands(log);
-        // A command that is larger than a message may be goes in one of its own.
+        // A command above the message size limit is sent on its own.
         let message = commands.iter().copied().fold(message_bytes_max, u64::max);
         let held: u64 = commands.iter().sum();
         require(held <= behind_bytes_max + message, "WitnessKeepsItsLimit", || {

@@ -9,7 +9,7 @@ use engine::partition::command::ActivityKey;
 
 use crate::violation::{Violation, require};
 
-/// Confirmed answers.
+/// Acknowledged results.
 #[derive(Debug, Default)]
 pub struct Results {
     activities: BTreeMap<ActivityKey, String>,
@@ -17,7 +17,7 @@ pub struct Results {
 }
 
 impl Results {
-    /// The partition confirmed that this answer to an activity counts.
+    /// Checks an activity result that the partition acknowledged.
     pub fn on_activity(&mut self, key: &ActivityKey, mark: &str) -> Result<(), Violation> {
         let first = self.activities.entry(key.clone()).or_insert_with(|| mark.to_owned());
         require(first == mark, "OneResultPerTask", || {
@@ -25,14 +25,14 @@ impl Results {
         })
     }
 
-    /// What was handed out in the epoch `handed` was confirmed, and had been taken in `taken`.
+    /// Checks an acknowledged result that was dispatched in epoch `handed` and accepted in `taken`.
     pub fn on_owner(&self, whose: &str, handed: Epoch, taken: Option<Epoch>) -> Result<(), Violation> {
         require(taken == Some(handed), "OneOwner", || {
             format!("work of {whose} of epoch {handed} counted in {taken:?}")
         })
     }
 
-    /// The partition confirmed that the answer of work item `item` to a turn counts.
+    /// Checks the turn result of work item `item`, which the partition acknowledged.
     pub fn on_turn(
         &mut self,
         instance: &str,

@@ -9,14 +9,13 @@ use crate::cluster::queue::{Micros, ProcessId};
 use crate::control::node_lease::LEASE;
 use crate::violation::{Violation, require};
 
-/// Seeds, and the time at which they cease to count: when others take their place, what they had granted stays for a
-/// while.
+/// A set of seed nodes, and when it stops counting. Grants of replaced seed nodes stay valid for a while.
 type Known = (BTreeSet<NodeId>, Option<Micros>);
 
-/// What seeds have granted, and whom each process took for the seeds.
+/// The grants of seed nodes, and the sets of seed nodes that each process has known.
 #[derive(Debug, Default)]
 pub struct Serving {
-    /// Until when each seed lets a process serve.
+    /// When each seed node's grant to each process expires.
     granted: BTreeMap<(ProcessId, NodeId), Micros>,
     seeds: BTreeMap<ProcessId, Vec<Known>>,
 }
@@ -34,12 +33,12 @@ impl Serving {
         known.push((seeds.clone(), None));
     }
 
-    /// A seed lets a process serve.
+    /// Records a seed node's grant to a process.
     pub fn on_granted(&mut self, life: ProcessId, seed: NodeId, until: Micros) {
         self.granted.insert((life, seed), until);
     }
 
-    /// Something leaves a process that can be seen outside.
+    /// Checks an externally visible effect of a process.
     pub fn on_served(&self, life: ProcessId, what: &str, now: Micros) -> Result<(), Violation> {
         let lets = |seed: &&NodeId| self.granted.get(&(life, **seed)).is_some_and(|until| *until > now);
         let is_majority = |(seeds, until): &Known| {

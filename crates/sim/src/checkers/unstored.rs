@@ -8,10 +8,10 @@ use server::partition::messages::{Event, Perform, Request};
 
 use crate::violation::{Violation, require};
 
-/// On seeds with slow checkpoints: by how many bytes a leader may be ahead of its tables. A follower: twice as many.
+/// A leader's checkpoint backlog limit on seeds with slow checkpoints. A follower's is twice this.
 pub(crate) const AHEAD_BYTES_MAX: usize = 2 << 10;
 
-/// Whether checkpoints take their time on a seed.
+/// Whether this seed has slow checkpoints.
 pub(crate) fn has_slow_checkpoints(seed: u64) -> bool {
     seed % 16 == 8
 }
@@ -27,7 +27,7 @@ pub(crate) fn fixed_end(seed: u64, core: &Partition, event: &Event) -> Option<u6
     (has_slow_checkpoints(seed) && core.bytes_ahead() > bytes_max).then(|| core.group().last().index)
 }
 
-/// The replica has had the event.
+/// Checks that the event did not move the end of the log.
 pub(crate) fn on_step(core: &Partition, fixed_end: u64) -> Result<(), Violation> {
     let (group, ahead) = (core.group(), core.bytes_ahead());
     require(group.last().index == fixed_end, "TablesSetThePace", || {
@@ -35,13 +35,14 @@ pub(crate) fn on_step(core: &Partition, fixed_end: u64) -> Result<(), Violation>
     })
 }
 
-/// Whether a replica is too far ahead, and stays so in this round: an entry that takes effect frees what it has replaced.
+/// Whether a replica's backlog stays over the limit for this batch. A committing entry could free the rows that it
+/// replaces.
 pub(crate) fn timers_have_to_wait(seed: u64, core: &Partition) -> bool {
     let stays = core.committed().index == core.group().commit();
     has_slow_checkpoints(seed) && stays && core.bytes_ahead() > AHEAD_BYTES_MAX
 }
 
-/// The replica has ended that round.
+/// Checks that no timer fired in such a batch.
 pub(crate) fn on_settled(has_to_wait: bool, performed: &[Perform]) -> Result<(), Violation> {
     let fires = || performed.iter().any(|perform| matches!(perform, Perform::TimersFired { .. }));
     require(!(has_to_wait && fires()), "TablesSetThePace", || {

@@ -16,7 +16,7 @@ use super::process::{Job, LogWriter, Process};
 use super::queue::{MS, ProcessId, SimEvent};
 use crate::violation::{Violation, require};
 
-/// How long an idle log waits before it records how far it is durable; as the server's.
+/// The delay before an idle WAL writes a durability marker, as in the server.
 const IDLE: u64 = 500 * MS;
 /// `storage.stall_after`: shorter than an election, so that many stalls end in the middle of one.
 const STALL_AFTER: u64 = 80 * MS;
@@ -97,7 +97,7 @@ impl World {
 
     fn log_full(&mut self, life: ProcessId, jobs: Vec<Job>) -> Result<(), Violation> {
         self.marks.reach("disk full refused a record");
-        // Who was told before: several jobs of one partition may be refused at once.
+        // Partitions notified earlier. Several jobs of one partition may be rejected at once.
         let told = self.process(life).map(|process| process.refused.clone()).unwrap_or_default();
         for job in &jobs {
             let Some(process) = self.process(life) else { continue };
@@ -158,7 +158,7 @@ impl World {
         if process.writer != LogWriter::Idle || process.log.usage().appends != appends {
             return Ok(());
         }
-        // It says again what is durable already; losing it is harmless.
+        // Losing the marker is harmless, because it only covers data that is already durable.
         let frames = process.log.usage().frames;
         let _noted = process.log.note_durable();
         process.vouched = process.log.usage().frames > frames;
@@ -176,7 +176,7 @@ impl World {
             return Ok(());
         }
         let StoreOutput { batch, upto } = store;
-        // Now and then nobody uses them for a while: they are closed, and opened again by the next use.
+        // Sometimes close the tables as idle, so that the next use reopens them.
         let rests = || {
             tables.rest()?;
             tables.rest()

@@ -131,7 +131,7 @@ impl World {
         self.queue.push(at, SimEvent::Ask { to: node, partition: to, request, asker: Asker::Peer });
     }
 
-    /// A worker has a free slot: builds the work as it stands now and hands it out.
+    /// Builds the work item from the current state and dispatches it to a free worker.
     pub(super) fn hand_out(&mut self, hand_out: &HandOut) -> Result<(), Violation> {
         let HandOut { life, partition, work, generation } = hand_out;
         let now = self.now;

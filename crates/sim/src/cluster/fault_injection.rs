@@ -249,7 +249,7 @@ impl World {
         machine.disk.clone()
     }
 
-    /// Flips one bit of a node's files while it is down, and says where.
+    /// Flips one bit in a stopped node's files, and returns its location.
     pub fn flip_bit(&mut self, node: usize) -> Option<String> {
         let machine = self.nodes.get_mut(node)?;
         machine.bring_up_disk();
@@ -273,7 +273,7 @@ impl World {
         process.is_some_and(|process| process.vouched)
     }
 
-    /// How far each partition is committed on a node.
+    /// Each partition's last committed entry on a node.
     pub fn committed_on(&self, node: usize) -> Vec<engine::id::LogId> {
         let process = self.nodes.get(node).and_then(|machine| machine.process.as_ref());
         process.map_or_else(Vec::new, |process| {
@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    /// No more faults from here on.
+    /// Ends the fault phase.
     pub fn heal(&mut self) {
         self.healed = true;
         self.catalog_mute_until = 0;

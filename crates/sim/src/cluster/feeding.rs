@@ -23,7 +23,7 @@ use super::queue::{MS, ProcessId, SimEvent};
 use crate::checkers::unstored;
 use crate::violation::{self, Violation, require};
 
-/// Clocks jump by less, unless one is an hour off.
+/// Larger than any clock jump except the one-hour fault.
 const FAR_AHEAD: Duration = Duration::from_secs(10 * 60);
 
 impl World {
@@ -141,8 +141,8 @@ impl World {
         })
     }
 
-    /// The others notice that a node came or went, or that it leads a partition no more (`only`); as long as things go
-    /// wrong, not all of them.
+    /// Notifies the other nodes that `node` connected, disconnected or stopped leading partition `only`. During the
+    /// fault phase some notifications are lost.
     pub(super) fn notice(&mut self, node: usize, only: Option<PartitionId>) {
         let others = (0..self.nodes.len()).filter(|other| *other != node);
         let lives: Vec<_> = others.filter_map(|other| self.life(other)).collect();
@@ -179,7 +179,7 @@ impl World {
         self.checkers.committed.on_shown(partition, committed, entry.index)
     }
 
-    /// Says to a replica who should take part, where no catalog does.
+    /// Sends a replica its desired membership, in runs without a catalog.
     pub(super) fn tell_wanted(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(replicas) = self.wanted.get(&partition).filter(|_| self.setup.sites == 0).cloned() else {
             return Ok(());
@@ -196,7 +196,7 @@ impl World {
         self.process(life)?.residents.get_mut(&partition)
     }
 
-    /// Gives a core an event.
+    /// Delivers an event to a core.
     pub(crate) fn feed(
         &mut self,
         life: ProcessId,
@@ -246,7 +246,7 @@ impl World {
         Ok(())
     }
 
-    /// A process whose disk has halted is no more.
+    /// Kills the node's process if its disk has halted.
     pub(crate) fn look_at_disk(&mut self, node: usize) {
         let Some(machine) = self.nodes.get(node) else { return };
         if machine.disk.is_halted() && machine.process.is_some() {
@@ -348,7 +348,7 @@ impl World {
         }
     }
 
-    /// A message of another replica arrives; it is for this one, and from where that one is.
+    /// Delivers a Raft message if it is addressed to this replica and comes from its sender's node.
     pub(super) fn message(
         &mut self,
         to: (usize, u64),
@@ -367,7 +367,7 @@ impl World {
         }
     }
 
-    /// Looks at every replica.
+    /// Checks every replica.
     pub fn look_at_all(&mut self) -> Result<(), Violation> {
         for node in 0..self.nodes.len() {
             let Some(life) = self.life(node) else { continue };
@@ -380,7 +380,7 @@ impl World {
         self.look_at_errands()
     }
 
-    /// Instances that have not ended, as the leaders know; one more for each partition without one.
+    /// Number of unfinished instances on the leaders, plus one per leaderless partition.
     pub fn open_instances(&self) -> u64 {
         let open = |partition: PartitionId| {
             let rows = self.rows_at_leader(partition)?;
@@ -391,7 +391,7 @@ impl World {
         (0..self.setup.partitions).map(PartitionId).map(|partition| open(partition).unwrap_or(1)).sum()
     }
 
-    /// A descendant of an orchestration that was removed, as the leaders know, if there is one.
+    /// Any descendant of a purged orchestration that a leader still has.
     pub fn left_below_removed(&self) -> Option<String> {
         let below = |rows: &WorkingSet, removed: &str| {
             let filter = InstancesFilter { prefix: format!("{removed}/"), ..InstancesFilter::default() };
@@ -439,18 +439,18 @@ impl World {
         self.checkers.digests.on_digest(partition, life.node, id, digest)
     }
 
-    /// Looks at all rows of the catalog, where a replica is the first to have applied an entry.
+    /// Checks all catalog rows if this replica is the first to apply an entry.
     fn look_at_catalog(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let machine = self.nodes.get_mut(life.node).filter(|_| partition == CATALOG);
         let resident = machine.and_then(|machine| machine.process(life)?.residents.get(&CATALOG));
         let is_first = |core: &&Partition| core.keeps_rows() && self.checkers.catalog.is_new(core.applied());
         let Some(core) = resident.map(|resident| &resident.core).filter(is_first) else { return Ok(()) };
-        // The rows cannot be read: the core will notice that for itself.
+        // The core detects unreadable rows itself.
         let Ok(rows) = core.whole() else { return Ok(()) };
         self.checkers.catalog.on_applied(core.applied(), rows)
     }
 
-    /// Looks at a core from outside, as far as checkers care.
+    /// Reports a core's observable state to the checkers.
     fn look(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         if self.resident(life, partition).is_some_and(|it| it.compared != Some(it.core.applied())) {
             self.look_closely(life, partition)?;
@@ -465,7 +465,7 @@ impl World {
         let leads = resident.core.leads().map(|epoch| epoch.term);
         let led = std::mem::replace(&mut resident.led, leads);
         let members = leads.map(|_| resident.core.group().members().clone());
-        // Its own empty entry is the last one; what is before it and not committed was inherited.
+        // The leader's empty entry is last, so any earlier uncommitted entries were inherited.
         let inherited = resident.core.group().last().index > resident.core.group().commit() + 1;
         let is_disputed = resident.core.is_disputed();
         require(!is_disputed, "NothingIsDisputed", || format!("node {node} disputes {partition:?}"))?;
@@ -513,7 +513,7 @@ impl World {
             .try_for_each(|voter| self.checkers.members.on_witness(partition, group, voter))
     }
 
-    /// Whether a node's disk has kept all that it called durable.
+    /// Whether a node's disk has kept all synced writes.
     fn is_honest(&self, node: usize) -> bool {
         ![self.rotted, self.liar].contains(&Some(node))
     }

@@ -15,16 +15,16 @@ use crate::violation::Violation;
 
 /// Sites that may own the hub.
 const SITES: u64 = 3;
-/// How late it may be said again, when the lease may have moved on.
+/// Maximum delay of a repeated request, by which time the lease may have moved again.
 const LATE: u64 = 400 * MS;
 
-/// The app that a hub is given to with an epoch: every third time it is every app's.
+/// The owner app of an epoch. Every third epoch allows any app.
 pub(crate) fn app(epoch: u64) -> String {
     ["", "blue", "green"][(epoch % 3) as usize].to_owned()
 }
 
 impl World {
-    /// Another site is granted the lease, and another app each time.
+    /// Moves the lease to a random site and the next app.
     pub(super) fn move_lease(&mut self) {
         self.marks.reach("lease moved");
         self.lease.epoch.0 += 1;
@@ -33,7 +33,7 @@ impl World {
         self.raise_lease();
     }
 
-    /// Every partition is to be raised to the lease that was granted last.
+    /// Asks every partition to raise its epoch to the latest lease.
     pub(super) fn raise_lease(&mut self) {
         let owner = self.lease.clone();
         let (lease, site, app) = (owner.epoch.0, owner.site.clone(), owner.app.clone());
@@ -55,7 +55,7 @@ impl World {
         }
     }
 
-    /// A partition says who owns it: turns and batches that are out are void, and handed out again.
+    /// Handles a partition's new owner: outstanding turns and batches are invalid, and are dispatched again.
     pub(super) fn owned_by(
         &mut self,
         life: ProcessId,

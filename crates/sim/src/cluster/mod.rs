@@ -44,60 +44,60 @@ use crate::violation::Violation;
 use crate::workers::Workers;
 use crate::workloads::{AuxiliaryWorkloads, Clients};
 
-/// Time between two ticks of the groups' clock.
+/// The Raft tick interval.
 pub(crate) const TICK: Micros = 10 * MS;
 /// An idle group gets one tick in this many.
 const SLOWLY: u64 = 10;
 
-/// A wall clock that shows another time than it is.
+/// A wall clock that shows the wrong time.
 #[derive(Debug)]
 pub struct WrongClock {
     /// The node's index.
     pub node: usize,
-    /// Entries have its time, because nobody could tell.
+    /// Entries were stamped with its time, because the error was undetectable.
     pub has_stamped: bool,
 }
 
 /// All state of a simulation run.
 #[derive(Debug)]
 pub struct World {
-    /// What all processes share.
+    /// Settings shared by all processes.
     pub setup: Setup,
     /// Microseconds since the beginning.
     pub now: Micros,
-    /// What will happen.
+    /// Future events.
     pub queue: Queue,
-    /// The choices of the world itself.
+    /// The world's own random stream.
     pub random: SimEntropy,
     /// The machines.
     pub nodes: Vec<Node>,
     /// The links between them.
     pub network: Network,
-    /// Those who ask.
+    /// The simulated clients.
     pub clients: Clients,
-    /// What else is asked.
+    /// The auxiliary workloads.
     pub errands: AuxiliaryWorkloads,
-    /// Those who work.
+    /// The simulated workers.
     pub workers: Workers,
-    /// Who should take part in each partition's group.
+    /// Each partition's desired members.
     pub wanted: BTreeMap<PartitionId, BTreeSet<u64>>,
-    /// Who owns the hub, as a catalog would say.
+    /// The hub's owner according to the modelled catalog.
     pub lease: Owner,
-    /// What breaks, and when.
+    /// The fault schedule.
     pub plan: Vec<(Micros, Fault)>,
-    /// The node whose disk has lost what it had acknowledged; never two.
+    /// The one node, if any, that lost an acknowledged write to corruption.
     pub rotted: Option<usize>,
-    /// Since when it is the next vote that rots.
+    /// When corruption of the next vote was armed.
     pub vote_rots: Option<Micros>,
     /// Machines that are gone permanently.
     pub lost: BTreeSet<usize>,
-    /// The machine whose disk has lied.
+    /// The machine whose disk has ignored syncs.
     pub liar: Option<usize>,
     /// Machines with injected disk faults, which may detect corruption.
     pub harmed: BTreeSet<usize>,
     /// The machine whose log fails with its next sync.
     pub log_fails: Option<usize>,
-    /// The process that has gone on after that, and says so to the others.
+    /// The process that keeps running with a failed WAL and reports that to its peers.
     pub failed: Option<ProcessId>,
     /// The operator's last reply.
     pub operator: Option<Settled>,
@@ -110,17 +110,17 @@ pub struct World {
     pub bars_next: Option<Micros>,
     /// The catalog's Raft messages are dropped until this time.
     pub catalog_mute_until: Micros,
-    /// A history that is to be over.
+    /// The lineage change in progress.
     pub ending: Option<Ending>,
-    /// One that is an hour off; never two.
+    /// The one clock, if any, that is an hour off.
     pub wrong_clock: Option<WrongClock>,
-    /// No more faults: everything must come to its end now.
+    /// The fault phase is over, and all work must now finish.
     pub healed: bool,
-    /// What must hold.
+    /// The invariant checkers.
     pub checkers: Checkers,
-    /// What happened.
+    /// The event trace.
     pub trace: Trace,
-    /// Which rare situations came up.
+    /// The coverage marks reached.
     pub marks: Marks,
 }
 
@@ -168,7 +168,7 @@ impl World {
         for node in 0..count {
             world.queue.push(0, SimEvent::Start(node));
         }
-        // A cluster comes up first.
+        // A run with a catalog bootstraps its cluster first.
         if world.setup.sites == 0 {
             world.begin(MS);
         }
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Lets things happen until `until`, or until `done` says so; whether it did.
+    /// Runs events until the time `until` or until `done` holds. Returns whether it held.
     pub fn run(&mut self, until: Micros, done: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         while !done(self) {
             match self.queue.pop() {
@@ -210,7 +210,7 @@ impl World {
         Ok(true)
     }
 
-    /// When a node that stands still goes on, if this needs it.
+    /// When the event's node resumes, if it is paused.
     fn paused_until(&self, happening: &SimEvent) -> Option<Micros> {
         let node = self.nodes.get(happening.node()?)?;
         (node.paused_until > self.now).then_some(node.paused_until)
@@ -274,12 +274,12 @@ impl World {
         self.nodes.get(node)?.process.as_ref().map(|process| process.life)
     }
 
-    /// The process of this life, while it lasts.
+    /// The process with this id, if it is still running.
     pub(crate) fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
         self.nodes.get_mut(life.node)?.process(life)
     }
 
-    /// A little later, never at once: between `least` and `least + spread`.
+    /// A random time between `least` and `least + spread` from now.
     pub(crate) fn soon(&self, least: Micros, spread: Micros) -> Micros {
         self.now + least + self.random.below(spread)
     }

@@ -10,21 +10,21 @@ use platform::fault::SimEntropy;
 use super::queue::{MS, Micros};
 use crate::faults::whole::Left;
 
-/// How the links are.
+/// The state and fault rates of all links.
 #[derive(Debug)]
 pub struct Network {
     random: SimEntropy,
     cut: BTreeSet<(usize, usize)>,
-    /// Messages lost, of a thousand.
+    /// Messages dropped, per thousand.
     pub lost: u64,
-    /// Messages doubled, of a thousand.
+    /// Messages duplicated, per thousand.
     pub doubled: u64,
-    /// Messages that take long, of a thousand.
+    /// Messages with a long delay, per thousand.
     pub late: u64,
 }
 
 impl Network {
-    /// Links whose accidents follow `seed`.
+    /// A network whose faults are determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { random: SimEntropy::new(seed), cut: BTreeSet::new(), lost: 0, doubled: 0, late: 0 }
     }
@@ -48,7 +48,7 @@ impl Network {
         self.cut.extend([(one, other), (other, one)]);
     }
 
-    /// Cuts a node off from all others; each direction with its own chance, at least one of them.
+    /// Isolates a node: inbound, outbound or both, at random.
     pub fn isolate(&mut self, node: usize, nodes: usize) {
         let way = self.random.below(3);
         for other in (0..nodes).filter(|other| *other != node) {
@@ -76,7 +76,7 @@ impl Network {
         }
     }
 
-    /// Cuts every link but those that are left.
+    /// Cuts every link outside the topology `left`.
     pub fn cut_to(&mut self, left: Left, nodes: usize) {
         let is_left = |one: usize, other: usize| match left {
             Left::Ring => matches!(one.abs_diff(other), distance if distance <= 1 || distance == nodes - 1),

@@ -14,31 +14,31 @@ use platform::fault::{Restart, SimClock, SimDisk};
 use super::process::Process;
 use super::queue::{Micros, ProcessId};
 
-/// Where every world begins, in seconds since 1970.
+/// The start time of every run, in seconds since 1970.
 pub const EPOCH_SECONDS: i64 = 1_700_000_000;
 
 /// A simulated machine, which outlives its processes.
 #[derive(Debug)]
 pub struct Node {
-    /// What survives.
+    /// Storage that survives crashes.
     pub disk: SimDisk,
-    /// What the catalog said last; a server has it on that disk.
+    /// The cached catalog layout, which a server keeps on disk.
     pub kept: Option<Arc<Layout>>,
-    /// Histories that are over, as it has kept them as a seed.
+    /// The lineage changes that it has persisted as a seed node.
     pub lineages: Lineages,
-    /// What time it is here.
+    /// The local clock.
     pub clock: Arc<SimClock>,
     clock_at: Micros,
-    /// By so many thousandths it is faster than the world's.
+    /// How much faster its clock runs than simulated time, in thousandths.
     pub drift: i64,
-    /// What runs, if it is up.
+    /// The running process, if any.
     pub process: Option<Process>,
     lives: u64,
     /// How the disk comes back at the next start.
     pub restart: Restart,
-    /// Its process stands still until then, and does not know it.
+    /// Its process is paused until this time, without noticing.
     pub paused_until: Micros,
-    /// It will stand still for so long between its next answer and the end of that batch.
+    /// The length of a pause to inject between its next reply and the end of that batch.
     pub pause_due: Option<Micros>,
     /// It is down and will be started.
     pub restarting: bool,
@@ -82,35 +82,35 @@ impl Node {
         self.clock_at = now;
     }
 
-    /// How long it takes in the world until this machine's clock has gone on by so much.
+    /// The simulated time in which this machine's clock advances by `span`.
     pub fn takes(&self, span: Micros) -> Micros {
         (span * 1_000).div_ceil(self.pace())
     }
 
-    /// Nanoseconds of its clock in a microsecond of the world.
+    /// Local nanoseconds per simulated microsecond.
     fn pace(&self) -> u64 {
         1_000_u64.saturating_add_signed(self.drift)
     }
 
-    /// The number of a new process.
+    /// Allocates the id of a new process.
     pub fn next_life(&mut self, node: usize) -> ProcessId {
         self.lives += 1;
         ProcessId { node, number: self.lives }
     }
 
-    /// The process, if it is still this one.
+    /// The process with this id, if it is still running.
     pub fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
         self.process.as_mut().filter(|process| process.life == life)
     }
 
-    /// The process is gone, between two I/Os.
+    /// Kills the process between two I/Os.
     pub fn die(&mut self, how: Restart) {
         self.disk.halt();
         self.process = None;
         self.restart = how;
     }
 
-    /// Whether a sync has failed in this process: then it stops, and that is right.
+    /// Whether a sync has failed in this process, in which case halting is correct.
     pub fn may_halt(&self) -> bool {
         self.disk.counters().syncs_failed > self.failed_before
     }
@@ -120,7 +120,7 @@ impl Node {
         self.may_halt() || self.disk.is_halted()
     }
 
-    /// Gives the machine its disk back.
+    /// Restarts the disk if necessary.
     pub fn bring_up_disk(&mut self) {
         if self.disk.is_halted() || self.restart == Restart::PowerCut {
             self.disk.restart(self.restart);

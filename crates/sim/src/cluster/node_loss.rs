@@ -32,7 +32,7 @@ impl World {
         runs && all.all(can_spare_one)
     }
 
-    /// Whether a group has a majority without one more voter, as far as this replica of it knows.
+    /// Whether the group keeps a quorum after losing another voter, according to this replica.
     fn can_lose_another(&self, resident: &HostedReplica) -> bool {
         let members = resident.core.group().settled_members();
         let nodes = members.members().into_iter().filter_map(|member| resident.node_of(member.0));

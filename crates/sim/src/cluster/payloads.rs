@@ -15,10 +15,10 @@ use super::World;
 use super::queue::{Asker, MS, Micros, SimEvent};
 use crate::violation::{Violation, require};
 
-/// Rows of a partition that are looked at at once: more than any has.
+/// A page size larger than any partition's row count.
 const ALL: usize = 1_000_000;
 
-/// Which texts are large in the run of this seed.
+/// This seed's settings for out-of-line payloads.
 pub fn apart(seed: u64) -> Apart {
     let keep = Duration::from_millis(400);
     match seed % 4 {
@@ -29,7 +29,7 @@ pub fn apart(seed: u64) -> Apart {
 }
 
 impl World {
-    /// Sends a command from outside to a node, its large payloads first.
+    /// Sends an external command to a node, after uploading its large payloads.
     pub(crate) fn bring(
         &mut self,
         mut at: Micros,
@@ -53,8 +53,8 @@ impl World {
         self.queue.push(at, SimEvent::Ask { to, partition, request: request(command), asker });
     }
 
-    /// How many large payloads the leaders have that nothing names, unless some partition has no
-    /// leader. What is there and named must be whole.
+    /// Counts unreferenced large payloads on the leaders, and checks that referenced ones are complete. `None` if a
+    /// partition has no leader.
     pub fn idle_payloads(&mut self) -> Result<Option<u64>, Violation> {
         let mut idle = 0;
         for partition in (0..self.setup.partitions).map(PartitionId) {

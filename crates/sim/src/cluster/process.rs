@@ -39,25 +39,25 @@ use crate::control::Control;
 
 /// The hub of the simulation.
 pub const HUB: HubId = HubId(1);
-/// The catalog's group stands among the hub's partitions, under a number that none of them has.
+/// A reserved partition id that represents the catalog's group.
 pub const CATALOG: PartitionId = PartitionId(u32::MAX);
-/// Where a node has its log.
+/// Each node's WAL directory.
 pub const LOG: &str = "/data/log";
 const LINEAGE: Lineage = Lineage(1);
 
-/// What is the same for all processes of a world.
+/// Settings shared by all processes of a run.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// Of the whole run.
+    /// The run's random seed.
     pub seed: u64,
-    /// The first voters of each partition, one a node.
+    /// Initial voters per partition, one per node.
     pub voters: u64,
-    /// Nodes; those beyond the first voters join where a partition wants them.
+    /// Number of nodes. Those beyond the initial voters join through membership changes.
     pub nodes: u64,
     /// Partitions of the hub.
     pub partitions: u32,
-    /// Sites of a cluster with a catalog, which says where replicas are. 0: there is none, and every node
-    /// has a replica of every partition.
+    /// Number of sites, in a run whose catalog places the replicas. With 0 there is no catalog, and every node has a
+    /// replica of every partition.
     pub sites: u64,
     /// The last of the first voters, or the last site, is a witness.
     pub witness: bool,
@@ -82,13 +82,14 @@ impl Setup {
         self.backup.as_ref().is_some_and(|backup| backup.is_recovery)
     }
 
-    /// The replica that a node has of every partition, where there is no catalog.
+    /// A node's replica id in every partition, in runs without a catalog.
     pub fn replica_on(&self, NodeId(node): NodeId) -> u64 {
         let is_witness = self.witness && node == self.voters;
         if is_witness { ReplicaId::WITNESSES_FROM + node } else { node }
     }
 
-    /// The site of a node: each in turn, or on one seed of seven the first for all nodes but one of each other.
+    /// A node's site, assigned round-robin. On one seed in seven, the other sites get one node each and the first gets
+    /// the rest.
     pub fn site_of(&self, node: usize) -> u64 {
         let (node, is_lopsided) = (node as u64, self.seed % 7 == 4 && !self.witness);
         if is_lopsided && node >= self.sites { 0 } else { node % self.sites.max(1) }
@@ -99,20 +100,21 @@ impl Setup {
         self.witness && self.site_of(node) + 1 == self.sites
     }
 
-    /// How many replicas of a partition fit on the nodes of a cluster that are not `gone`: of witnesses one, beside two others.
+    /// How many replicas of a partition fit on the nodes not in `gone`. At most one is a witness, which needs two full
+    /// replicas.
     pub fn room_without(&self, gone: &[usize]) -> u64 {
         let left = (0..).zip(0..self.nodes).map(|(node, _)| node).filter(|node| !gone.contains(node));
         let (witnesses, others): (Vec<_>, Vec<_>) = left.partition(|node| self.is_witness(*node));
         others.len() as u64 + u64::from(!witnesses.is_empty() && others.len() > 1)
     }
 
-    /// The first voters, where there is no catalog.
+    /// The initial voters, in runs without a catalog.
     pub fn first_voters(&self) -> impl Iterator<Item = u64> {
         (1..=self.voters).map(|node| self.replica_on(NodeId(node)))
     }
 
-    /// Of the groups: small, so that a batch takes several messages. On every third seed hardly anything is kept for a
-    /// replica that is behind.
+    /// Small Raft limits, so that a batch takes several messages. Every third seed retains almost no log for lagging
+    /// replicas.
     pub fn limits(&self) -> Limits {
         let small = Limits {
             message_bytes_max: 2 << 10,
@@ -127,7 +129,7 @@ impl Setup {
         }
     }
 
-    /// What an activity's turn must be before it may run: on two seeds of five the hub is speculative.
+    /// The durability that a turn needs before its activities run. The hub is speculative on two seeds in five.
     pub fn activities(&self) -> Durability {
         if self.seed % 5 < 2 { Durability::Proposed } else { Durability::Committed }
     }
@@ -138,15 +140,15 @@ impl Setup {
 pub struct Job {
     /// The partition that produced the records.
     pub partition: PartitionId,
-    /// Which replica of it.
+    /// The replica's id.
     pub replica: u64,
     /// The newest output among them.
     pub number: u64,
     /// The group's term when they were made.
     pub term: u64,
-    /// In order.
+    /// The records, in order.
     pub records: Vec<Record>,
-    /// What makes them durable.
+    /// The durability that they require.
     pub proof: SyncLevel,
 }
 
@@ -157,9 +159,9 @@ pub struct Asked {
     pub asker: Asker,
     /// The end of the log when the core received it.
     pub position: u64,
-    /// The last entry in the core's rows then: changes of members are in the log only.
+    /// The core's applied index at that time. Membership changes appear only in the log.
     pub applied: u64,
-    /// How far anybody had committed when it was asked.
+    /// The highest commit index of any replica when it was issued.
     pub committed: u64,
     /// The core's epoch then, if it led.
     pub epoch: Option<Epoch>,
@@ -168,26 +170,26 @@ pub struct Asked {
 /// A replica of a partition in its process.
 #[derive(Debug)]
 pub struct HostedReplica {
-    /// Its number in its group.
+    /// Its replica id.
     pub replica: u64,
-    /// Where the replicas of the group are, as far as is known here.
+    /// The known node of each replica in the group.
     pub nodes: BTreeMap<u64, NodeId>,
-    /// What is known to be wrong with it.
+    /// Its detected fault, if any.
     pub harm: Option<ReplicaFault>,
-    /// The core.
+    /// The production partition core.
     pub core: Partition,
-    /// What it has said since the last settling.
+    /// Its outputs since it last settled.
     pub outputs: Outputs,
     /// A settle event is scheduled.
     pub settling: bool,
-    /// Records that nobody waits for, and the newest output among them.
+    /// Buffered non-urgent records, and the newest output among them.
     riding: Vec<Record>,
     riding_number: u64,
     riding_proof: SyncLevel,
     given: u64,
-    /// Work that is offered or handed out, and the attempt.
+    /// Offered or dispatched work, with its attempt number.
     pub out: BTreeMap<Work, u32>,
-    /// Who waits for what.
+    /// Pending requests by ticket.
     pub askers: BTreeMap<Ticket, Asked>,
     next_ticket: u64,
     /// The term in which it was last seen to lead.
@@ -200,9 +202,9 @@ pub struct HostedReplica {
     pub courier: Option<ModelledSender>,
     /// Proposes the ticks of schedules while it leads.
     pub ticker: Option<Ticker>,
-    /// How far anybody had committed at each tick since the one that its rows are said to be as old as.
+    /// The highest commit index of any replica at each tick, back to the age reported for stale reads.
     pub ticks: BTreeMap<Duration, u64>,
-    /// When its rows were last sent to a replica that needs them.
+    /// When it last sent a snapshot to each replica.
     pub carried: BTreeMap<u64, Micros>,
 }
 
@@ -232,12 +234,12 @@ impl HostedReplica {
         }
     }
 
-    /// Another replica is on this node; whether that may be.
+    /// Records a replica's node. Returns `false` if it is known to be on another.
     pub fn learn(&mut self, replica: u64, node: usize) -> bool {
         *self.nodes.entry(replica).or_insert(node_id(node)) == node_id(node)
     }
 
-    /// The catalog says where replicas are.
+    /// Records replica locations from the catalog.
     pub fn learn_all(&mut self, nodes: BTreeMap<u64, NodeId>) {
         self.nodes.extend(nodes);
     }
@@ -257,18 +259,18 @@ impl HostedReplica {
         self.nodes.iter().find(|(_, at)| **at == node).map(|(replica, _)| *replica)
     }
 
-    /// The voters beside this one.
+    /// The voters other than this replica.
     pub fn other_voters(&self) -> Vec<u64> {
         let voters = self.core.group().members().voters.iter().map(|voter| voter.0);
         voters.filter(|voter| *voter != self.replica).collect()
     }
 
-    /// It is known to be damaged, also if it still works.
+    /// Marks the replica as corrupt, even if it still works.
     pub fn damaged(&mut self) {
         self.harm = self.harm.filter(|harm| *harm == ReplicaFault::Halted).or(Some(ReplicaFault::Damaged));
     }
 
-    /// Whether a message would have it lead, though it is known to be damaged.
+    /// Whether the message would transfer leadership to this replica although it is corrupt.
     pub fn declines(&self, message: &Bytes) -> bool {
         self.harm == Some(ReplicaFault::Damaged) && replication::is_hand_over(message)
     }
@@ -296,7 +298,7 @@ impl HostedReplica {
         self.core.leads().map(|epoch| epoch.term).or(self.led).unwrap_or(0)
     }
 
-    /// What goes to the log now: all that rides along, as soon as anything is urgent.
+    /// Buffers outputs, and returns the whole buffer as a WAL job once one is urgent or `flush` is set.
     pub fn write(&mut self, partition: PartitionId, outputs: Vec<LogOutput>, flush: bool) -> Option<Job> {
         let mut urgent = flush;
         for output in outputs {
@@ -322,7 +324,7 @@ impl HostedReplica {
     }
 }
 
-/// What the log thread is doing.
+/// The state of the WAL thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogWriter {
     /// Waiting for records.
@@ -336,38 +338,38 @@ pub enum LogWriter {
 /// A node's volatile state, lost in a crash.
 #[derive(Debug)]
 pub struct Process {
-    /// Which one.
+    /// This process's id.
     pub life: ProcessId,
-    /// Its log.
+    /// The WAL shared by its replicas.
     pub log: Wal,
-    /// What its log thread does.
+    /// The state of its WAL thread.
     pub writer: LogWriter,
-    /// What waits for the log thread.
+    /// Jobs queued for the WAL thread.
     pub jobs: Vec<Job>,
     /// Partitions notified of the full disk.
     pub refused: BTreeSet<PartitionId>,
-    /// How many of those that wait are written and synced already, and only not vouched for.
+    /// Number of queued jobs that are synced and lack only a durability marker.
     pub written: usize,
-    /// Its log is idle and has said how far it is durable.
+    /// Its WAL is idle and has written a durability marker.
     pub vouched: bool,
     /// Its replicas.
     pub residents: BTreeMap<PartitionId, HostedReplica>,
-    /// What the log held of replicas that are not open.
+    /// Recovered logs of replicas that are not open.
     recovered: BTreeMap<GroupKey, GroupLog>,
-    /// Replicas that are damaged, and not open.
+    /// Corrupt replicas that are not open.
     pub closed: BTreeMap<PartitionId, u64>,
-    /// What some of them still know.
+    /// The term and last entry of those replicas, where known.
     pub suspects: CorruptReplicas,
-    /// What its replicas have written, for a checker.
+    /// Checks the records that its replicas write.
     pub records: Records,
-    /// What it does about the catalog.
+    /// Its control-plane state.
     pub control: Control,
     /// Whether it may act for the hub's partitions.
     pub serving: Serving,
-    /// Ticks of its groups' clocks.
+    /// Raft ticks so far.
     pub ticks: u64,
     clock: StampClock,
-    /// What time it is by most of the seeds.
+    /// The time according to a majority of the seed nodes.
     pub agreed: AgreedTime,
     /// The cluster version known to this process.
     pub edition: Agreed,
@@ -376,11 +378,11 @@ pub struct Process {
 /// Why a process could not start.
 #[derive(Debug)]
 pub enum StartError {
-    /// The disk has no space; it is tried again.
+    /// The disk is full; the start is retried.
     Full,
-    /// What the disk holds of a replica is damaged.
+    /// A replica's stored data is corrupt.
     Damaged(String),
-    /// Anything else, in words.
+    /// Any other failure, with its description.
     Other(String),
 }
 
@@ -397,7 +399,7 @@ impl From<Halt> for StartError {
 }
 
 impl Process {
-    /// Opens everything that the disk holds. Only where that `is_harmed` it goes on without what is damaged.
+    /// Opens everything on the disk. Corrupt replicas are skipped only if `is_harmed`.
     pub fn start(
         life: ProcessId,
         setup: &Setup,
@@ -431,7 +433,7 @@ impl Process {
             closed: recovered.quarantined.keys().map(|key| (place_of(*key), key.replica)).collect(),
             suspects: CorruptReplicas::default(),
             control: Control::default(),
-            // Without a catalog there are no seeds.
+            // Without a catalog there are no seed nodes.
             serving: if setup.sites > 0 || setup.is_recovery() {
                 Serving::not_yet(clock.clone())
             } else {
@@ -466,7 +468,7 @@ impl Process {
         Ok(process)
     }
 
-    /// The catalog's replica, as the log has it; or the first one, at the first start of the first node.
+    /// The catalog replica found in the WAL, or the founding one at the first node's first start.
     fn catalog_seat(&self) -> Option<ReplicaSpec> {
         let replica = |key: &GroupKey| (place_of(*key) == CATALOG).then_some(key.replica);
         let known = self.recovered.keys().find_map(replica);
@@ -481,7 +483,7 @@ impl Process {
         })
     }
 
-    /// Opens a replica with what the disk holds of it.
+    /// Opens a replica from its stored data.
     pub fn open(
         &mut self,
         setup: &Setup,
@@ -527,7 +529,7 @@ impl Process {
         self.recovered.keys().find(|key| place_of(**key) == partition).map(|key| key.replica)
     }
 
-    /// The replica of a partition with which something is wrong, and what.
+    /// The partition's faulty replica, if any, and its fault.
     pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, ReplicaFault)> {
         let open = self.residents.get(&partition).and_then(|it| Some((it.replica, it.harm?)));
         let (replica, harm) =
@@ -535,7 +537,7 @@ impl Process {
         Some((key_of(partition, replica), harm))
     }
 
-    /// Removes a replica and all that the disk holds of it.
+    /// Removes a replica and its stored data.
     pub fn forget(
         &mut self,
         disk: &SimDisk,
@@ -544,7 +546,7 @@ impl Process {
         self.residents.remove(&partition);
         self.closed.remove(&partition);
         self.recovered.remove(&key_of(partition, replica));
-        // As in the server: the file goes first, and a stop may come between.
+        // As in the server, the file is deleted first, and a crash may come in between.
         snapshot::remove(disk, &tables_path(partition))?;
         self.log.append(&[Record::Destroyed { group: key_of(partition, replica) }])?;
         self.log.sync()
@@ -555,24 +557,24 @@ impl Process {
         self.clock.correct()
     }
 
-    /// The time to stamp with.
+    /// The timestamp for new entries.
     pub fn stamp(&mut self) -> engine::time::Timestamp {
         self.clock.now()
     }
 }
 
-/// The number of a node in its cluster.
+/// Converts a node index to its cluster id.
 pub fn node_id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }
 
-/// The log of a replica.
+/// A replica's key in the WAL.
 pub(crate) fn key_of(partition: PartitionId, replica: u64) -> GroupKey {
     let place = if partition == CATALOG { 0 } else { u64::from(HUB.0) << 32 | u64::from(partition.0) };
     GroupKey { partition: place, lineage: LINEAGE.0, replica }
 }
 
-/// The partition that a log is of.
+/// The partition of a WAL key.
 pub(crate) fn place_of(key: GroupKey) -> PartitionId {
     if key.partition == 0 {
         CATALOG
@@ -590,7 +592,7 @@ fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config 
     config
 }
 
-/// Small, and numbered as a server's.
+/// Small segments, with a large first ordinal as on a server.
 pub fn log_options() -> Options {
     Options { first_ordinal: 0x1234_5678_9abc, ..Options::small() }
 }
@@ -609,8 +611,8 @@ pub(crate) fn tables_options() -> storage::tables::Options {
     storage::tables::Options { cache_bytes: 64 << 10, free_bytes_min: 16 << 10, ..Default::default() }
 }
 
-/// Tiny, so that eviction and checkpoints happen in the middle of everything; on some seeds there
-/// are hardly any checkpoints, so that all is replayed from the log.
+/// Tiny limits, so that eviction and checkpoints overlap with other work. Some seeds rarely checkpoint, so that
+/// everything is replayed from the log.
 fn tuning(setup: &Setup) -> Tuning {
     let is_slow = unstored::has_slow_checkpoints(setup.seed);
     let (waiting, patience) = (Budget::new(16 << 10), Duration::from_millis(50));

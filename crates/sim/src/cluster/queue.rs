@@ -16,18 +16,18 @@ use storage::Tables;
 use super::snapshots::Carried;
 use super::webhooks::Posted;
 
-/// Microseconds since the world began.
+/// Microseconds since the run started.
 pub type Micros = u64;
 
 /// A millisecond.
 pub const MS: Micros = 1000;
 
-/// One process of one node: what belongs to an earlier life is dropped.
+/// Identifies one process of one node. Events for an earlier process are dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId {
     /// The node's number.
     pub node: usize,
-    /// Its how manieth process.
+    /// Counts the node's processes from 1.
     pub number: u64,
 }
 
@@ -56,43 +56,43 @@ pub enum Asker {
     Task(u64),
 }
 
-/// A hand-out of work; `generation` tells it from an earlier one of the same work.
+/// One dispatch attempt of a work item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandOut {
-    /// Whose leader handed it out.
+    /// The process of the dispatching leader.
     pub life: ProcessId,
     /// The partition.
     pub partition: PartitionId,
     /// The work item to dispatch.
     pub work: Work,
-    /// The how manieth attempt.
+    /// The attempt number, which distinguishes repeated dispatches.
     pub generation: u32,
 }
 
-/// Everything that can happen.
+/// An event in the simulation.
 #[derive(Debug)]
 pub enum SimEvent {
     /// A node starts.
     Start(usize),
-    /// A tick of the groups' clock.
+    /// A Raft tick.
     Tick(ProcessId),
     /// A batch of events ends.
     Settle(ProcessId, PartitionId),
     /// Delivers an event to a core.
     Feed(ProcessId, PartitionId, Box<Event>),
-    /// The log thread writes what has gathered.
+    /// The WAL thread writes its queued jobs.
     LogWrite(ProcessId),
-    /// The log thread tells what is durable.
+    /// The WAL thread reports which outputs are durable.
     LogDone(ProcessId, Vec<(PartitionId, u64)>),
-    /// The watchdog finds that the log has stalled, or goes on.
+    /// The watchdog reports that the WAL has stalled or resumed.
     Stalled(ProcessId, bool),
-    /// The log thread has been idle, unless more than so many appends were made by now.
+    /// The WAL's idle timer fires. Ignored if the append count has passed this value.
     LogIdle(ProcessId, u64),
-    /// The store thread writes a checkpoint, to the file that was the replica's when it was begun.
+    /// The checkpoint thread writes to the file that the replica had when the checkpoint started.
     Store(ProcessId, PartitionId, Box<(Arc<Tables>, StoreOutput)>),
-    /// Another replica's rows arrive.
+    /// A snapshot arrives.
     Rows {
-        /// At which node, for which replica.
+        /// The destination node and replica.
         to: (usize, u64),
         /// The affected partition.
         partition: PartitionId,
@@ -101,104 +101,104 @@ pub enum SimEvent {
     },
     /// A message between replicas arrives.
     Message {
-        /// At which node, for which replica.
+        /// The destination node and replica.
         to: (usize, u64),
         /// The affected partition.
         partition: PartitionId,
-        /// From which node and replica.
+        /// The sending node and replica.
         from: (usize, u64),
         /// The encoded message.
         bytes: Bytes,
     },
     /// A request arrives.
     Ask {
-        /// At which node.
+        /// The destination node.
         to: usize,
-        /// For which partition.
+        /// The target partition.
         partition: PartitionId,
         /// The command to propose.
         request: Box<Request>,
-        /// Who asks.
+        /// The recipient of the reply.
         asker: Asker,
     },
     /// A query arrives.
     Question {
-        /// At which node.
+        /// The destination node.
         to: usize,
-        /// For which partition.
+        /// The target partition.
         partition: PartitionId,
         /// The query to evaluate.
         question: Box<Query>,
-        /// How far the partition was committed when it was asked.
+        /// The partition's commit index when the query was issued.
         committed: u64,
-        /// Who asks.
+        /// The recipient of the result.
         asker: Asker,
     },
     /// Steps the webhook sender that started at this time, if it still exists.
     Courier(ProcessId, PartitionId, Micros),
-    /// A new leader is told who should take part, where no catalog does that.
+    /// Sends a new leader its desired membership, in runs without a catalog.
     TellWanted(ProcessId, PartitionId),
     /// Delivers a webhook response.
     Posted(Posted),
-    /// The ticker of a leader looks what is due.
+    /// A leader's ticker checks for due schedules.
     Ticker(ProcessId, PartitionId),
-    /// A node looks what the catalog says.
+    /// A node starts a reconciler round.
     Follow(ProcessId),
-    /// A node looks who owns the hub.
+    /// A node reads the app lease.
     LookAtLeases(ProcessId),
-    /// A node asks the seeds whether it may go on to serve.
+    /// A node renews its node lease.
     AskForLease(ProcessId),
-    /// One of them is asked.
+    /// A node lease request reaches a seed node.
     LeaseAsked {
-        /// The node's number.
+        /// The seed node's index.
         seed: usize,
-        /// By whom.
+        /// The requesting process.
         by: ProcessId,
-        /// When, by the asker's clock.
+        /// The request time, by the requester's clock.
         asked: Duration,
-        /// Of the lineages that the asker knows.
+        /// Identifies the lineages that the requester knows.
         mark: u64,
     },
-    /// It has said yes.
+    /// A seed node's grant arrives.
     LeaseGranted {
-        /// To whom.
+        /// The requesting process.
         to: ProcessId,
-        /// The node's number.
+        /// The seed node's index.
         seed: usize,
         /// See [`Self::LeaseAsked`].
         asked: Duration,
         /// The seed node's grant.
         grant: Grant,
-        /// What the seed's wall clock showed.
+        /// The seed node's wall clock time.
         wall: Duration,
     },
-    /// A node is told what came of its call.
+    /// A node receives the response to its call.
     Told(ProcessId, u64, Box<Settled>),
     /// A worker takes a work item.
     HandOut(HandOut),
     /// A work item has timed out.
     Overdue(HandOut),
-    /// A client does its next thing.
+    /// A client takes its next step.
     Client(usize),
     /// The next round of background traffic.
     Bustle,
     /// The next round of auxiliary workloads.
     Errands,
-    /// A client has waited long enough for an answer.
+    /// A client's call times out.
     Impatient {
-        /// The call.
+        /// The call's number.
         call: u64,
-        /// The try it waited for.
+        /// The attempt that timed out.
         tries: u32,
     },
-    /// Something breaks, by its number in the plan.
+    /// Starts the fault with this index in the plan.
     Fault(usize),
-    /// What a fault began ends.
+    /// Ends the fault with this index.
     FaultEnds(usize),
 }
 
 impl SimEvent {
-    /// The node whose process has to run for this to happen.
+    /// The node whose process handles this event, if any.
     pub fn node(&self) -> Option<usize> {
         match self {
             Self::Tick(life)
@@ -240,13 +240,13 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Something will happen at `at`.
+    /// Schedules an event for time `at`.
     pub fn push(&mut self, at: Micros, happening: SimEvent) {
         self.next += 1;
         self.waiting.insert((at, self.next), happening);
     }
 
-    /// The next thing to happen.
+    /// Removes and returns the earliest event.
     pub fn pop(&mut self) -> Option<(Micros, SimEvent)> {
         self.waiting.pop_first().map(|((at, _), happening)| (at, happening))
     }

@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// A client reads; the answer comes like that of a request.
+    /// Delivers a query. Its result returns the same way as a request's reply.
     pub(super) fn question(
         &mut self,
         to: usize,

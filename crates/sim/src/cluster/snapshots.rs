@@ -58,7 +58,7 @@ impl World {
             let carried = match taken(resident, *replica, begun) {
                 Ok(Some(carried)) => Arc::new(carried),
                 Err(why) if why.is_damage() => return self.make_way(life, partition),
-                // The core will notice that for itself.
+                // The core detects the failure itself.
                 Ok(None) | Err(_) => continue,
             };
             for delay in self.network.deliveries(life.node, to) {

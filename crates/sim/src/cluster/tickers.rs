@@ -18,14 +18,14 @@ use crate::violation::{Violation, require};
 /// Ticks of a schedule, a second apart.
 const TICKS: i64 = 3;
 
-/// What a leader's ticker does.
+/// The state of a leader's ticker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ticker {
-    /// Nothing, until it is woken.
+    /// Sleeping until it is woken.
     Waits,
     /// A request or reply is pending.
     Busy,
-    /// It has looked, and nothing is due any more.
+    /// Its last check found nothing left to fire.
     Rests,
 }
 
@@ -37,7 +37,7 @@ fn at(second: i64) -> Timestamp {
     Timestamp::new(EPOCH_SECONDS + second, 0)
 }
 
-/// The schedule: every missed tick is run, so that none may be left out.
+/// Creates a schedule that catches up on missed ticks, so that none may be skipped.
 fn put(partition: PartitionId) -> Command {
     let spec = Spec {
         orchestration: "program".to_owned(),
@@ -58,8 +58,8 @@ fn put(partition: PartitionId) -> Command {
     })
 }
 
-/// Its last tick was run when it was due, by the time of the log that the schedule is in: another
-/// leader's clock says nothing.
+/// Checks that the last tick did not fire early, in the log time of the schedule's partition. Other leaders' clocks are
+/// irrelevant.
 fn is_in_time(view: &ScheduleView) -> Result<(), Violation> {
     require(view.last <= view.fired, "TicksFireOnce", || {
         format!("{} ran {:?} at {:?}", view.name, view.last, view.fired)
@@ -67,19 +67,19 @@ fn is_in_time(view: &ScheduleView) -> Result<(), Violation> {
 }
 
 impl World {
-    /// Leadership began: the schedule is there, now or since long, and its ticker begins.
+    /// On a new leader, ensures that the schedule exists and starts the ticker.
     pub(super) fn begin_ticker(&mut self, life: ProcessId, partition: PartitionId) {
         let request = Box::new(Request::Partition(put(partition)));
         let at = self.soon(50, MS);
         self.queue.push(at, SimEvent::Ask { to: life.node, partition, request, asker: Asker::Peer });
-        // It looks after the schedule is there, or it would find that nothing is due.
+        // Start after the schedule exists, or the ticker would find nothing due.
         self.queue.push(self.now + 5 * MS, SimEvent::Ticker(life, partition));
         if let Some(resident) = self.resident(life, partition) {
             resident.ticker = Some(Ticker::Busy);
         }
     }
 
-    /// Schedules have moved.
+    /// Wakes the ticker after a schedule change.
     pub(super) fn schedule_moved(&mut self, life: ProcessId, partition: PartitionId) {
         self.wake_ticker(life, partition, MS);
     }
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// The ticker asks what is due.
+    /// Queries for due ticks.
     pub(super) fn ticker(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
         let ticket = resident.ticket(Asker::Ticker);
@@ -104,7 +104,7 @@ impl World {
         )
     }
 
-    /// What the ticker asked for is there, or is not to be had.
+    /// Handles the reply to the ticker's request, or its failure.
     pub(super) fn ticker_heard(
         &mut self,
         life: ProcessId,

@@ -57,7 +57,7 @@ impl Posted {
 }
 
 impl World {
-    /// Leadership began: the feed is configured, and its webhook sender begins.
+    /// On a new leader, configures the feed and starts the webhook sender.
     pub(super) fn begin_courier(&mut self, life: ProcessId, partition: PartitionId) {
         self.configure_feed(life, partition);
         let since = self.now;
@@ -161,7 +161,7 @@ impl World {
             (Some(courier), Settled::Answer(Err(_)) | Settled::Reply(Err(_))) => courier.on_unavailable(now),
             (None | Some(_), _) => {}
         }
-        // It was refused, as during a hand-over. A server asks again too.
+        // The configuration was rejected, for example during a leadership transfer. The server also retries.
         if is_answered && played.courier.is_none() && self.healed {
             self.configure_feed(life, partition);
         }

@@ -67,7 +67,7 @@ pub struct Control {
     silence: NodeLiveness,
     watch: Watch,
     raising: Option<Raising>,
-    /// What the seeds have granted this process.
+    /// This process's node lease.
     lease: Lease,
     /// The time according to the seed nodes.
     clocks: Clocks,

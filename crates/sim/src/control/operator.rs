@@ -261,7 +261,7 @@ fn set_state(NodeId(node): NodeId, state: NodeState) -> catalog::Command {
 fn create(nodes: &[NodeView], setup: &Setup) -> CreateHub {
     let (partitions, target) = (setup.partitions, usize::try_from(setup.voters).unwrap_or(0));
     let policy = PlacementPolicy::ANYWHERE;
-    // Some grow from one replica, as those of `outlast dev` do, while they are used and things go wrong.
+    // Some hubs grow from one replica, like those of `outlast dev`, under load and faults.
     let first = if setup.seed % 13 == 6 { 1 } else { target };
     let wish =
         Requirements { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };

@@ -16,7 +16,7 @@ use crate::whole::settles;
 const APART_MAX: Micros = 1_200 * MS;
 
 impl World {
-    /// In a cluster that has settled, has lost nothing, and could replace a node.
+    /// Requires a settled cluster that has lost nothing and could replace a node.
     pub(crate) fn put_an_only_replica_back(&mut self) -> Result<(), Violation> {
         let (partition, voters) = (PartitionId(0), self.setup.voters);
         let is_whole = self.lost.is_empty() && self.liar.is_none() && self.harmed.is_empty();
@@ -26,7 +26,7 @@ impl World {
         self.replicate(1);
         settles(self)?;
         let Some(node) = self.leader(partition) else { return Ok(()) };
-        // At rest, or at any step of what comes next.
+        // Take the copy while settled, or at any step of the next membership change.
         let is_moved = self.random.chance(400);
         if self.random.chance(500) {
             if is_moved {

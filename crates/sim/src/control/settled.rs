@@ -32,7 +32,7 @@ impl World {
         all.find_map(|partition| self.unsettled_in(&layout, &lease, partition))
     }
 
-    /// ReplicasAreSpread: a partition is at as many sites, and in as many racks, as there are or as it has replicas.
+    /// ReplicasAreSpread: a partition spans as many sites and racks as the cluster and its replica count allow.
     pub fn look_at_spread(&self) -> Result<(), Violation> {
         let Some(layout) = self.layout_now() else { return Ok(()) };
         let sites: BTreeSet<_> = layout.nodes.iter().map(|node| &node.site).collect();
@@ -88,7 +88,7 @@ impl World {
             .iter()
             .map(|replica| (replica.node.0 - 1, replica.replica, committed))
             .collect();
-        // A witness that is full takes no more until something is written again.
+        // A full witness accepts no more entries until the next write.
         let is_whole = |resident: &HostedReplica| resident.core.group().takes_commands();
         let at =
             |resident: &HostedReplica| if is_whole(resident) { resident.core.committed() } else { committed };

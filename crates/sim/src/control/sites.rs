@@ -20,7 +20,7 @@ use crate::violation::{Violation, require};
 const MOVES: Micros = 1_000 * MS;
 
 impl World {
-    /// Where there are three sites with more than a node each, and none is lost yet.
+    /// Requires three sites with more than one node each, and no earlier loss.
     pub(crate) fn drain_and_lose_a_site(&mut self) -> Result<(), Violation> {
         if self.setup.sites < 3 || self.setup.nodes == 3 || !self.lost.is_empty() || self.liar.is_some() {
             return Ok(());

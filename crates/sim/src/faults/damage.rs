@@ -9,15 +9,15 @@ use super::whole::{Fault, Of, VOTERS};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
-/// What happens to one node.
+/// A fault on a single node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum One {
-    /// Its log rots while it is down.
+    /// Corrupts its WAL while it is down.
     Log {
-        /// This one's.
+        /// The affected node.
         node: usize,
     },
-    /// A row rots under one of the replicas that have it.
+    /// Corrupts a row on one replica.
     Row {
         /// The affected partition.
         partition: u32,
@@ -31,25 +31,25 @@ pub enum One {
     },
     /// The next WAL sync fails. The process keeps running until it is restarted.
     LogFails {
-        /// This one's.
+        /// The affected node.
         node: usize,
-        /// After so long.
+        /// Milliseconds until the restart.
         ms: u64,
     },
 }
 
-/// What becomes of a row.
+/// How a row is corrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rot {
     /// A bit of any row flips.
     Any,
-    /// A bit flips in the middle of a history, which nobody reads once its orchestration has ended.
+    /// A bit flips in the middle of a history, which is not read after its orchestration ends.
     Unread,
     /// The sector of any row cannot be read.
     Sector,
 }
 
-/// What happens to several replicas of a partition.
+/// Corruption of several replicas of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Several {
     /// Corrupts the logs of a quorum.
@@ -58,7 +58,7 @@ pub enum Several {
     RowsUnderAMove,
     /// Corrupts the rows of two replicas.
     Rows {
-        /// One of the two takes no part any more.
+        /// Whether one of the two stops participating.
         halts: bool,
     },
 }

@@ -17,16 +17,16 @@ use crate::cluster::queue::{MS, Micros};
 pub enum Death {
     /// At once.
     Now(Restart),
-    /// At the disk's next-but-so-many I/O.
+    /// After this many more disk I/Os.
     AtIo(u64),
 }
 
-/// One thing that breaks.
+/// An injectable fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
     /// A process dies.
     Kill {
-        /// On this node.
+        /// The affected node.
         node: usize,
         /// How the process dies.
         death: Death,
@@ -35,87 +35,86 @@ pub enum Fault {
     PowerCut,
     /// The next sync fails.
     FailSync {
-        /// On this node.
+        /// The affected node.
         node: usize,
     },
     /// Syncs are slow for a while.
     SlowDisk {
-        /// On this node.
+        /// The affected node.
         node: usize,
-        /// By so much.
+        /// The added delay in milliseconds.
         ms: u64,
     },
     /// There is no space on the disk for a while.
     FullDisk {
-        /// On this node.
+        /// The affected node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
     /// The wall clock jumps.
     ClockJump {
-        /// On this node.
+        /// The affected node.
         node: usize,
-        /// Into the future.
+        /// Whether it jumps forward.
         forward: bool,
-        /// By so much.
+        /// The size of the jump in milliseconds.
         ms: u64,
     },
     /// A partition's leader is paused for a while, like a stopped virtual machine.
     PauseLeader {
         /// The affected partition.
         partition: u32,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// One node is cut off from the others for a while; then all lose power, the last that another had
-    /// made durable rots, and the third is late to come back. So what two had acknowledged is with
-    /// one of those who may vote at first, or with none.
+    /// One node is isolated for a while. Then all lose power, a second node's last synced write is corrupted, and the
+    /// third restarts late. At most one of the first two voters then has the entries that a quorum acknowledged.
     RotTail {
-        /// Whose disk rots.
+        /// The node whose write is corrupted.
         node: usize,
-        /// Who was cut off.
+        /// The isolated node.
         lacks: usize,
-        /// For so long; the late one is as late again.
+        /// Milliseconds of isolation, and also of the late restart's delay.
         ms: u64,
     },
-    /// All lose power right after the next replica has made a new term durable, and what that one wrote last rots.
+    /// All nodes lose power right after a replica next persists a new term, and its last write is corrupted.
     RotVote,
     /// A node's links to the others are cut for a while.
     Isolate {
-        /// This node's.
+        /// The affected node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// Others than before should take part in a partition's group.
+    /// Changes a partition's desired membership.
     Members {
         /// The affected partition.
         partition: u32,
-        /// The ids of those replicas.
+        /// The ids of the desired replicas.
         replicas: BTreeSet<u64>,
     },
     /// The hub gets another owner.
     LeaseMoves {
-        /// It is carried on after so long.
+        /// Milliseconds until the partitions are asked again to raise their epoch.
         ms: u64,
     },
     /// A leader tries to transfer leadership to a temporarily unreachable replica.
     HandOverInVain {
-        /// This partition.
+        /// The affected partition.
         partition: u32,
-        /// The node of the heir.
+        /// The transfer target's node.
         heir: usize,
-        /// For so long.
+        /// Milliseconds for which the target is unreachable.
         ms: u64,
     },
-    /// What only a whole cluster has.
+    /// A fault that needs a cluster with a catalog.
     Whole(whole::Fault),
     /// A partition's leader is isolated for a while.
     IsolateLeader {
-        /// This partition.
+        /// The affected partition.
         partition: u32,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
 }
@@ -127,14 +126,14 @@ pub fn plan(seed: u64, nodes: usize, partitions: u32, end: Micros) -> Vec<(Micro
     let mut plan: Vec<_> = (0..count)
         .map(|_| (20 * MS + random.below(end - 20 * MS), fault(&random, nodes, partitions)))
         .collect();
-    // Drawn apart: other faults stay as they are.
+    // A separate random stream leaves the other faults unchanged.
     let random = SimEntropy::new(seed ^ 0x6c65_6173_6573_0000);
     let mut at = 20 * MS + random.below(end / 2);
     for _ in 0..random.below(4) {
         plan.push((at, Fault::LeaseMoves { ms: 20 + random.below(400) }));
         at += MS + random.below(300 * MS);
     }
-    // Drawn apart, too.
+    // Another separate stream.
     let random = SimEntropy::new(seed ^ 0x6865_6972_0000);
     if nodes > 1 && random.chance(300) {
         let heir = usize::try_from(random.below(nodes as u64)).unwrap_or(0);

@@ -8,9 +8,9 @@ use super::{Death, Fault as Any};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
-/// Most partitions have so many replicas: with fewer nodes nobody could take the place of a lost one.
+/// The usual replica count. Replacing a lost node takes more nodes than this.
 pub(super) const VOTERS: usize = 3;
-/// So many more things happen on seeds that keep replicas on the move.
+/// Extra faults on seeds that keep moving replicas.
 const CHURN: usize = 16;
 
 /// A cluster-level fault or concurrent operator command.
@@ -20,117 +20,116 @@ pub enum Fault {
     StopLeader {
         /// The affected partition.
         partition: u32,
-        /// So late.
+        /// The restart delay in milliseconds.
         ms: u64,
     },
     /// A site is isolated for a while, in one or both directions.
     CutSite {
-        /// This one.
+        /// The affected site.
         site: u64,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
     /// Most links are cut for a while: no node is isolated, but few reach a quorum.
     CutLinks {
-        /// But not these.
+        /// The links that stay up.
         left: Left,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// The operator wants the hub to be at another site.
+    /// The operator hands the hub over to another site.
     HandOver {
         /// The target site.
         site: u64,
         /// Timeout after which the move may be aborted; 0 for none.
         seconds_max: u32,
     },
-    /// The operator wants the hub to stay where it is after all.
+    /// The operator aborts the handover.
     GiveUp,
-    /// More than half of the nodes that hold the catalog end, and come back late.
+    /// A majority of the seed nodes crash and restart late.
     StopSeeds {
-        /// So late.
+        /// The restart delay in milliseconds.
         ms: u64,
     },
-    /// A group begins a new history, while a node is cut off that has a lease from before.
+    /// A group starts a new lineage while a node with an earlier lease is isolated.
     EndHistory {
-        /// This one.
+        /// The isolated node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// Half of all nodes end and come back late, as few of them as can be of those that hold the catalog.
+    /// Half of the nodes, including as few seed nodes as possible, crash and restart late.
     StopHalf {
-        /// So late.
+        /// The restart delay in milliseconds.
         ms: u64,
     },
     /// A machine and its disk are lost, and never come back: the operator removes the node.
     LoseNode {
-        /// This one.
+        /// The lost node.
         node: usize,
     },
-    /// A disk makes nothing durable and says that it does; then its machine loses power, and comes back when the
-    /// others have gone on without it.
+    /// A disk ignores syncs. Its machine then loses power, and returns after the others have continued without it.
     LyingDisk {
-        /// This one's.
+        /// The affected node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
     /// A disk fault on one node.
     Harm(One),
     /// The catalog's Raft messages are dropped for a while; the nodes stay connected.
     MuteCatalog {
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// A node starts again, and its wall clock is an hour off.
+    /// A node restarts with its wall clock an hour off.
     HourOff {
-        /// This one.
+        /// The affected node.
         node: usize,
-        /// In the future.
+        /// Whether the clock is ahead.
         ahead: bool,
     },
-    /// The operator makes a node's fault domain an invalid one for a while.
+    /// The operator temporarily excludes a node's fault domain from placement.
     Bar {
-        /// This one.
+        /// The excluded node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
-    /// The same for the node that a replica of the hub is next sent to, at the moment at which that is asked for.
+    /// Excludes the target node of the hub's next replica move, just as the move is requested.
     BarNext,
-    /// The operator sends a replica to another node.
+    /// The operator moves a replica to another node.
     MoveByHand {
         /// The affected partition.
         partition: u32,
     },
-    /// The operator wants another number of replicas.
+    /// The operator changes the replica count.
     Replicate {
-        /// So many, as far as there are nodes.
+        /// The new count, limited by the number of nodes.
         replicas: u64,
     },
     /// The operator drains a node for a while.
     Drain {
-        /// This one.
+        /// The drained node.
         node: usize,
-        /// For so long.
+        /// Duration in milliseconds.
         ms: u64,
     },
 }
 
-/// The links that are left where most are cut.
+/// The topology that remains when most links are cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Left {
     /// Each node reaches only its two neighbours.
     Ring,
     /// Two halves are disconnected, but both reach one node.
     Bridge {
-        /// This one.
+        /// The node that both halves reach.
         node: usize,
     },
 }
 
-/// A cluster to break.
+/// The size of the cluster for which faults are planned.
 #[derive(Debug, Clone, Copy)]
 pub struct Of {
     /// The number of nodes.
@@ -162,7 +161,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
             _ => {}
         }
     }
-    // Drawn apart: other faults stay as they are.
+    // A separate random stream leaves the other faults unchanged.
     let random = SimEntropy::new(seed ^ 0x7365_6564_7300);
     let at = 20 * MS + random.below(end / 2);
     match random.below(6) {
@@ -170,7 +169,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         1 | 2 => plan.push((at, Any::Whole(Fault::MuteCatalog { ms: 300 + random.below(2_000) }))),
         _ => {}
     }
-    // Drawn apart, too.
+    // Another separate stream.
     let random = SimEntropy::new(seed ^ 0x636c_6f63_6b00);
     if random.chance(300) {
         let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
@@ -181,7 +180,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     end_history(&SimEntropy::new(seed ^ 0x6f76_6572_0000), (of, end), &mut plan);
     let random = SimEntropy::new(seed ^ 0x6c6f_7374_0000);
     if of.nodes > VOTERS && random.chance(300) {
-        // As many of them as the groups can spare by then.
+        // Only as many are lost as the groups can tolerate at that time.
         for _ in VOTERS..of.nodes {
             let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
             plan.push((20 * MS + random.below(end - 20 * MS), Any::Whole(Fault::LoseNode { node })));
@@ -189,10 +188,10 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     } else if of.nodes > VOTERS && random.chance(400) {
         let (node, ms) =
             (usize::try_from(random.below(of.nodes as u64)).unwrap_or(0), 10 + random.below(200));
-        // Late, so that it is often back before it is replaced for its silence.
+        // Late, so that it often returns before it is replaced as unresponsive.
         let at = end - ms * MS - random.below(end / 8);
         plan.push((at, Any::Whole(Fault::LyingDisk { node, ms })));
-        // What it proposes meanwhile is replaced while its disk lies, and is there again afterwards.
+        // Its proposals during isolation are overwritten while its disk ignores syncs, and reappear afterwards.
         plan.extend(random.chance(500).then_some((at - 500 * MS, Any::Isolate { node, ms: 500 })));
     }
     vex_placing(&SimEntropy::new(seed ^ 0x706c_6163_6500), (of, end), &mut plan);
@@ -207,7 +206,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     if random.chance(120) {
         plan.extend((0..CHURN).map(|_| (random.below(end), churn(&random, of))));
     }
-    // Who is left with fewer replicas cannot spare as many.
+    // A group with fewer replicas tolerates fewer losses.
     let takes_one = |fault: &Any| {
         matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. } | Fault::Harm(_)))
     };
@@ -221,8 +220,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     plan
 }
 
-/// The faults of a run whose catalog stands still: leaders of partitions end one after the other while clients are at
-/// work, and one more thing breaks.
+/// The faults of a run with a halted catalog: partition leaders crash in turn under client load, plus one other fault.
 pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     const STOPS: u64 = 4;
     let random = SimEntropy::new(seed ^ 0x6861_6c74_0000);
@@ -237,9 +235,8 @@ pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)
     plan
 }
 
-/// Replicas must not go where they would: half of the nodes are unresponsive, which takes six for
-/// the catalog to go on and another node to be free; or the hub's policy changes under a move; or a
-/// person moves them.
+/// Adds a fault that overrides normal placement: half of the nodes are unresponsive, the hub's policy changes during a
+/// move, or an operator moves replicas. The first needs six nodes, to leave a catalog quorum and a free node.
 fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let at = 200 * MS + random.below(end / 4);
@@ -254,7 +251,7 @@ fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
     }
 }
 
-/// Links in shapes that no site has, or one node's that come and go.
+/// Adds a network partition that ignores site boundaries, or makes one node's links flap.
 fn cut_links(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let (at, ms) = (20 * MS + random.below(end / 2), 300 + random.below(1_500));
@@ -274,7 +271,7 @@ fn end_history(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
     }
 }
 
-/// Replicas are sent hither and thither, to and from disks that take nothing and processes that end.
+/// One random fault that moves replicas, blocks a disk or crashes a process.
 fn churn(random: &SimEntropy, of: Of) -> Any {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);

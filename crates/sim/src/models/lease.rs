@@ -3,21 +3,21 @@
 //! `lease_worlds` shows that they preserve a single owner. The `steps` checker compares each
 //! simulated catalog change with them.
 
-/// An epoch, and whose it is.
+/// A lease epoch and its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OwnedEpoch<P> {
-    /// Higher than any before.
+    /// Higher than every earlier epoch.
     pub epoch: u64,
-    /// Who has it.
+    /// The holder of the lease in this epoch.
     pub owner: P,
 }
 
 /// A lease's owner, and its target if it is moving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record<P> {
-    /// What every partition has, or had.
+    /// The epoch that every partition has reached.
     pub granted: OwnedEpoch<P>,
-    /// What partitions are told to have.
+    /// The epoch that partitions are being raised to.
     pub moving: Option<OwnedEpoch<P>>,
 }
 
@@ -26,21 +26,21 @@ pub struct Record<P> {
 pub enum Step<P> {
     /// Moves to a site other than the current owner or target.
     Send(P),
-    /// Back to the owner.
+    /// Aborts the move and returns to the owner.
     GiveUp,
-    /// Nobody else gets it, but the epoch is above one that some partition has.
+    /// Keeps the owner or target, but raises the epoch above this one, which some partition has.
     Renew(u64),
-    /// Every partition has the move's epoch.
+    /// Completes the move, once every partition has its epoch.
     Grant,
 }
 
 impl<P: Clone + Eq> Record<P> {
-    /// What partitions are to have.
+    /// The epoch and owner that partitions should have.
     pub fn given(&self) -> &OwnedEpoch<P> {
         self.moving.as_ref().unwrap_or(&self.granted)
     }
 
-    /// The record after a step; `None`: it allows none like this.
+    /// The record after a step; `None` if the step is not allowed.
     pub fn after(&self, step: &Step<P>) -> Option<Self> {
         let given = self.given();
         let (above, owner) = match (step, &self.moving) {
@@ -55,7 +55,7 @@ impl<P: Clone + Eq> Record<P> {
         Some(Self { granted: self.granted.clone(), moving: Some(moving) })
     }
 
-    /// Whether `later` can come of this in so many steps, or fewer. `others`: who may have had it meanwhile.
+    /// Whether `later` is reachable in at most `steps` steps. `others` are the possible intermediate owners.
     pub fn can_become(&self, later: &Self, steps: u64, others: &[P]) -> bool {
         if self == later {
             return true;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_becomes_what_its_steps_allow_and_nothing_else() {
+    fn record_reaches_only_states_that_its_steps_allow() {
         let rest = Record { granted: at(1, 'w'), moving: None };
         let gone = Record { moving: Some(at(2, 'e')), ..rest };
         let there = Record { granted: at(2, 'e'), moving: None };

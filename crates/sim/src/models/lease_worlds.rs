@@ -10,14 +10,14 @@ use super::lease::{OwnedEpoch, Record, Step};
 
 type Site = u8;
 
-/// Where the hub should be if there is a choice.
+/// The preferred site.
 const WEST: Site = 0;
 const EAST: Site = 1;
 /// Has witnesses only.
 const NORTH: Site = 2;
 const OWNERS: [Site; 2] = [WEST, EAST];
 const PARTITIONS: usize = 2;
-/// Higher ones are not looked at.
+/// Higher epochs are not explored.
 const EPOCH_MAX: u64 = 7;
 const FIRST: Record<Site> = Record { granted: OwnedEpoch { epoch: 1, owner: WEST }, moving: None };
 
@@ -43,16 +43,16 @@ enum Action {
     /// The preferred site is reachable again.
     FailBack,
     GiveUp,
-    /// Some partition knows more than the record.
+    /// Renews the epoch because a partition is ahead of the record.
     Renew,
     Grant,
-    /// A partition is told what it is to have.
+    /// A partition receives an epoch.
     Raise(usize, OwnedEpoch<Site>),
-    /// The catalog is as it was at first.
+    /// The catalog is restored to its initial state.
     Restore,
 }
 
-/// The rules, and whether a lease waits for every partition: it must.
+/// The model. It is correct only if a grant waits for every partition.
 struct Sites {
     waits_for_all: bool,
 }
@@ -63,7 +63,7 @@ impl World {
         one == other || link(one, other) || link(other, one)
     }
 
-    /// Whether a site has a majority of the replicas, and can lead.
+    /// Whether a site reaches a quorum of the replicas and can lead.
     fn leads(&self, site: Site) -> bool {
         site != NORTH && [WEST, EAST, NORTH].iter().filter(|other| self.hears(site, **other)).count() > 1
     }
@@ -72,7 +72,7 @@ impl World {
         self.partitions.iter().map(|partition| partition.epoch).max().unwrap_or(0)
     }
 
-    /// Whether some partition does not take what the record gives.
+    /// Whether some partition would reject the record's epoch.
     fn is_behind(&self) -> bool {
         let given = self.record.given();
         let refuses =
@@ -125,7 +125,7 @@ impl Model for Sites {
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         actions.extend((0..3).map(Action::Link));
         if !OWNERS.iter().any(|site| world.leads(*site)) {
-            // Nobody has a majority, so nothing is written.
+            // No site has a quorum, so nothing is written.
             return;
         }
         actions.extend(OWNERS.map(Action::HandOver));
@@ -211,7 +211,7 @@ impl Model for Sites {
 }
 
 #[test]
-fn a_hub_has_one_owner_in_the_end_whichever_sites_hear_each_other() {
+fn hub_converges_on_one_owner_under_any_site_connectivity() {
     let checked = Sites { waits_for_all: true }.checker().spawn_bfs().join();
     checked.assert_properties();
     let worlds = checked.unique_state_count();
@@ -219,7 +219,7 @@ fn a_hub_has_one_owner_in_the_end_whichever_sites_hear_each_other() {
 }
 
 #[test]
-fn a_lease_that_does_not_wait_for_every_partition_is_found() {
+fn granting_without_waiting_for_every_partition_is_detected() {
     let checked = Sites { waits_for_all: false }.checker().spawn_bfs().join();
     checked.assert_any_discovery("a lease is granted when every partition has it");
 }

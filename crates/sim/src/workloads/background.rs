@@ -54,7 +54,7 @@ impl World {
     }
 }
 
-/// An id that begins like this and belongs to a partition.
+/// An instance id with this prefix that maps to `partition`.
 pub(crate) fn name_in(beginning: &str, partition: PartitionId, of: u32) -> String {
     let mut names = (0..u16::MAX).map(|number| format!("{beginning}-{number}"));
     let is_there = |name: &String| InstanceId::parse(name).is_ok_and(|id| id.partition(of) == partition);

@@ -26,7 +26,7 @@ use crate::entities::{self, Ledger};
 use crate::program;
 use crate::violation::{Violation, require};
 
-/// How long a client waits for an answer.
+/// The timeout of a client's call.
 const PATIENCE: u64 = 300 * MS;
 
 /// One client.
@@ -35,20 +35,20 @@ struct Client {
     script: Script,
     partition: PartitionId,
     at: usize,
-    /// The call it waits for, and what it is.
+    /// The pending call's number and operation.
     call: Option<(u64, ClientOp)>,
     tries: u32,
     ended: bool,
 }
 
-/// All of them.
+/// The state of all simulated clients.
 #[derive(Debug)]
 pub struct Clients {
     random: SimEntropy,
     clients: Vec<Client>,
     calls: BTreeMap<u64, usize>,
     next_call: u64,
-    /// Those that are told to remove what has ended.
+    /// Whether every second client purges its finished instance.
     purging: bool,
     /// Instances whose cause of failure has been fixed.
     mended: BTreeSet<String>,
@@ -74,12 +74,12 @@ impl Clients {
         }
     }
 
-    /// How many there are.
+    /// Number of clients.
     pub fn len(&self) -> usize {
         self.clients.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no clients.
     pub fn is_empty(&self) -> bool {
         self.clients.is_empty()
     }
@@ -88,25 +88,25 @@ impl Clients {
         self.clients.get(at).is_some_and(|client| EntityId::is_meant(&client.script.instance))
     }
 
-    /// Whether every orchestration has ended, as its client knows.
+    /// Whether every client has seen its orchestration end.
     pub fn all_ended(&self) -> bool {
         self.clients.iter().all(|client| client.ended)
     }
 
-    /// When an instance was told to start, if it was.
+    /// An instance's scheduled start time, if any.
     pub fn scheduled(&self, instance: &str) -> Option<Timestamp> {
         self.clients.iter().find(|client| client.script.instance == instance)?.script.scheduled
     }
 
-    /// Whether what makes this instance fail is fixed: it or its topmost parent was rewound.
+    /// Whether this instance's failure is fixed, because it or its root orchestration was rewound.
     pub fn is_mended(&self, instance: &str) -> bool {
         let top = instance.split('/').next().unwrap_or(instance);
         self.mended.contains(top)
     }
 
-    /// The orchestrations that were removed with all below them, once everybody has ended.
+    /// The orchestrations that were purged recursively, once all clients have finished.
     pub fn removed(&self) -> impl Iterator<Item = &str> {
-        // What one had begun before it was restarted is not its own any more.
+        // Children started before a restart no longer belong to the instance.
         let keeps_all =
             |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != ClientOp::Restart);
         let removed = self.clients.iter().step_by(2).filter(|_| self.purging).filter(keeps_all);
@@ -114,7 +114,7 @@ impl Clients {
         names.filter(|name| !EntityId::is_meant(name))
     }
 
-    /// Those that have not, for people.
+    /// Describes the unfinished orchestrations.
     pub fn waiting(&self) -> Vec<String> {
         let waiting = self.clients.iter().filter(|client| !client.ended);
         waiting.map(|client| format!("{} ({})", client.script.instance, client.script.program)).collect()
@@ -131,7 +131,7 @@ impl Clients {
         self.clients.iter_mut().for_each(|client| (client.at, client.tries) = (0, 0));
     }
 
-    /// All orchestrations are to be looked at once more; `purging`: and every other one removed.
+    /// Makes clients read all orchestrations again. With `purging`, every second one is purged.
     pub fn look_again(&mut self, purging: bool) {
         self.purging = purging;
         self.clients.iter_mut().for_each(|client| {
@@ -149,7 +149,7 @@ impl Client {
         u64::try_from(signals.count()).unwrap_or(0)
     }
 
-    /// What it does next: its script, then looking until it has ended.
+    /// Its next operation: the script, then polling until the instance ends.
     fn deed(&self, purges: bool) -> ClientOp {
         match self.script.deeds.get(self.at) {
             Some((_, deed)) => deed.clone(),
@@ -162,7 +162,7 @@ impl Client {
         if !deed.is_named() {
             return None;
         }
-        // As gateways do it: a start is known by its execution, and says only that it comes again.
+        // As in gateways, the execution id identifies a start, and the request id only marks a retry.
         if *deed == ClientOp::Start && self.script.known_by_execution {
             return (self.tries > 1).then(|| RequestId::of_start(&execution(&self.script.instance)));
         }
@@ -205,7 +205,7 @@ impl Client {
                 let event = Box::new(HistoryEvent { event_id: -1, timestamp: None, kind });
                 Command::SignalEntity(SignalEntity { entity: instance, request, event })
             }
-            // A repeat that comes late must not be answered by what was true at the first try.
+            // No request id, so that a late retry does not get the first attempt's reply.
             ClientOp::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
             ClientOp::Restart => Command::Restart(Restart {
                 execution: execution(&format!("{instance} anew")),
@@ -217,7 +217,7 @@ impl Client {
     }
 }
 
-/// How an instance or an entity is.
+/// The status query for an instance or entity.
 fn question_about(id: &str) -> Option<Query> {
     match EntityId::parse(id) {
         Ok(entity) => Some(Query::Entity { entity, with_state: true }),
@@ -239,7 +239,7 @@ fn execution(instance: &str) -> String {
 }
 
 impl World {
-    /// A client does its next thing.
+    /// Runs a client's next step.
     pub(crate) fn client(&mut self, at: usize) -> Result<(), Violation> {
         let ledger = self.clients.is_ledger(at);
         let purging = self.clients.purging && at.is_multiple_of(2) && !ledger;
@@ -331,7 +331,7 @@ impl World {
         }
     }
 
-    /// A client has waited long enough.
+    /// Retries a call that has timed out.
     pub(crate) fn impatient(&mut self, call: u64, tries: u32) -> Result<(), Violation> {
         let Some(at) = self.clients.calls.get(&call).copied() else { return Ok(()) };
         let Some(client) = self.clients.clients.get(at) else { return Ok(()) };
@@ -347,7 +347,7 @@ impl World {
             return Ok(());
         };
         if !self.healed && self.clients.random.chance(50) {
-            // Or its node died, and another one asks again for it.
+            // This also models a gateway that crashes, after which another one retries.
             self.marks.reach("answer lost on its way to the client");
             return Ok(());
         }
@@ -382,13 +382,13 @@ impl World {
         next.map_or(20 * MS, |(pause, _)| *pause)
     }
 
-    /// `Some(ended)` where the answer is certain.
+    /// Returns `Some(ended)` if the reply is definite.
     fn replied(&mut self, instance: &str, deed: &ClientOp, reply: &Reply) -> Result<Option<bool>, Violation> {
         self.trace.line(format_args!("{} {instance} {deed:?}: {reply:?}", self.now));
         match (deed, reply) {
             (_, Reply::Refused(Refusal::PayloadMissing)) => {
                 self.marks.reach("payload missing where it is named");
-                // It is impatient soon enough, and brings everything again.
+                // The client soon times out and uploads everything again.
                 return Ok(None);
             }
             (ClientOp::Start, Reply::Started { .. }) => {
@@ -430,7 +430,7 @@ impl World {
         self.checkers.outcomes.on_view(instance, view, expected).map(Some)
     }
 
-    /// An entity is shown. It has ended where all that was sent to it has arrived, and nobody holds it.
+    /// Checks an entity's state. It has ended once all its operations have arrived and it is unlocked.
     fn ledger_shown(&mut self, id: &str, view: Option<&EntityView>) -> Result<Option<bool>, Violation> {
         let state = view.and_then(|view| view.state.as_deref()).unwrap_or_default();
         let ledger = Ledger::parse(state);
@@ -475,7 +475,7 @@ impl World {
             | Unavailable::Undeliverable { .. }
             | Unavailable::DiskFull => {}
         }
-        // It is impatient soon enough.
+        // The client soon times out and retries.
         Ok(None)
     }
 }

@@ -23,24 +23,24 @@ pub enum ClientOp {
     Raise {
         /// Its name.
         name: String,
-        /// Its payload, unlike any other.
+        /// Its unique payload.
         payload: String,
     },
-    /// Hold it.
+    /// Suspend the instance.
     Suspend,
-    /// Release it.
+    /// Resume the instance.
     Resume,
-    /// End it.
+    /// Terminate the instance.
     Terminate,
-    /// Ask how it is.
+    /// Read its status.
     Look,
-    /// Remove it once it has ended.
+    /// Purge it once it has ended.
     Purge,
-    /// Look until it has failed, or ended otherwise.
+    /// Poll until it fails or otherwise ends.
     AwaitFailure,
     /// Fix the cause of its failure and rewind it.
     Rewind,
-    /// Look until it has ended.
+    /// Poll until it ends.
     AwaitEnd,
     /// Restart the instance.
     Restart,
@@ -50,32 +50,31 @@ pub enum ClientOp {
     Await(String),
 }
 
-/// One orchestration and what is done to it.
+/// One orchestration and its client's calls.
 #[derive(Debug, Clone, Default)]
 pub struct Script {
     /// Its id.
     pub instance: String,
     /// Its program.
     pub program: String,
-    /// What it must come to.
+    /// Its expected output.
     pub expected: String,
-    /// It is not to start before.
+    /// Its scheduled start time.
     pub scheduled: Option<Timestamp>,
-    /// Its start has no request id the first time.
+    /// The first attempt to start it has no request id.
     pub known_by_execution: bool,
-    /// Pauses and calls.
+    /// The calls, each with the pause before it.
     pub deeds: Vec<(Micros, ClientOp)>,
 }
 
 impl ClientOp {
-    /// Whether the call says which one it is. Without that, each delivery of it counts.
+    /// Whether the call has a request id. Without one, every delivery takes effect.
     pub fn is_named(&self) -> bool {
         !matches!(self, Self::Raise { name, .. } if name == UNNAMED)
     }
 }
 
-/// Events of this name are raised by calls that cannot be told apart: a program waits for the first of
-/// them, and may get more.
+/// Events of this name are raised without a request id. A program waits for the first, and may receive duplicates.
 pub const UNNAMED: &str = "w";
 
 /// Payloads by the event's name, in order.
@@ -106,7 +105,7 @@ pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
     scripts.chain(ledgers(seed)).collect()
 }
 
-/// The clients of the ledgers: each signals its own, and looks until all that was sent has arrived.
+/// One client per ledger, which signals it and polls until all operations have arrived.
 fn ledgers(seed: u64) -> impl Iterator<Item = Script> {
     let random = SimEntropy::new(seed ^ LEDGERS_SEED);
     let script = move |number| {
@@ -118,7 +117,8 @@ fn ledgers(seed: u64) -> impl Iterator<Item = Script> {
     (0..entities::LEDGERS).map(script)
 }
 
-/// Some orchestrations use ledgers. One that is to be terminated is never inside: nobody would leave.
+/// Adds ledger steps to some programs. Those that will be terminated enter no critical section, which they would never
+/// leave.
 fn use_ledgers(seed: u64, setup: &Setup, programs: &mut [Vec<String>], ends_early: &[bool]) {
     let random = SimEntropy::new(seed ^ (LEDGERS_SEED + 1));
     for (words, early) in programs.iter_mut().zip(ends_early) {
@@ -128,7 +128,7 @@ fn use_ledgers(seed: u64, setup: &Setup, programs: &mut [Vec<String>], ends_earl
         for _ in 0..=random.below(3) {
             let (one, other) = (random.below(entities::LEDGERS), random.below(entities::LEDGERS));
             let word = match random.below(8) {
-                // The request for the second lock may find a shorter way there than what was sent before it.
+                // The request for the second lock may overtake earlier messages by a shorter route.
                 _ if entities::locks_race(setup.seed) && !*early && one != other => {
                     format!("g{0} u{0} l{one}{other}", one.max(other))
                 }
@@ -149,7 +149,7 @@ fn use_ledgers(seed: u64, setup: &Setup, programs: &mut [Vec<String>], ends_earl
     }
 }
 
-/// Ledgers have draws of their own.
+/// Gives ledgers their own random stream.
 const LEDGERS_SEED: u64 = 0x6c65_6467_6572;
 
 fn words(random: &SimEntropy) -> Vec<String> {
@@ -189,7 +189,7 @@ fn send_one(
         words.push("ez".to_owned());
     }
     if let Some(words) = programs.get_mut(from) {
-        // Its client lets it go once the target exists: events for nobody are dropped.
+        // The client releases the sender once the target exists, because events for a missing instance are dropped.
         words.splice(0..0, [format!("eg:{target}"), format!("n{target}:z"), "t1".to_owned()]);
     }
     if let Some(events) = events.get_mut(to) {
@@ -203,7 +203,7 @@ fn script(
     words: &[String],
     (mut events, ends_early): (Events, bool),
 ) -> Script {
-    // Some are quick enough to come in the middle of a turn.
+    // Some pauses are short enough for the call to arrive mid-turn.
     let pause = || 100 + random.below(if random.chance(400) { 3 * MS } else { 60 * MS });
     let mut deeds = vec![(random.below(100 * MS), ClientOp::Start)];
     for (number, word) in words.iter().enumerate() {
@@ -237,8 +237,8 @@ fn script(
     Script { instance: name.to_owned(), program, expected, scheduled, known_by_execution, deeds }
 }
 
-/// Some fail and are rewound, some restart, and some that are ended have descendants that would
-/// never end alone.
+/// Adds lifecycle variants: failure and rewind, restart, or termination with descendants that never finish on their
+/// own.
 fn lives(
     random: &SimEntropy,
     words: &mut Vec<String>,
@@ -247,7 +247,7 @@ fn lives(
 ) {
     let pause = || 100 + random.below(20 * MS);
     let hears = words.iter().any(|word| word.starts_with(['e', 'n']));
-    // What is asked of ledgers a second time counts a second time.
+    // Ledger operations that run again count twice.
     let counts = words.iter().any(|word| word.starts_with(['g', 'k', 'u', 'l', 'y']));
     match random.below(10) {
         _ if ends_early && random.chance(500) => {

@@ -6,10 +6,11 @@
 
 pub(crate) mod v1;
 
-/// The version that this program writes, as it stands in the directory's format file.
+/// The version that this program writes to the directory's format file.
 pub(crate) const VERSION: &str = "outlast node log 1\n";
 
-/// The format file of a directory that needs an edition. Programs from before there were such files refuse it too.
+/// The format file of a directory that requires a cluster version. Programs that predate cluster versions reject it
+/// too.
 pub(crate) fn with_edition(edition: u32) -> String {
     format!("{}, edition {edition}\n", VERSION.trim_end())
 }
@@ -23,7 +24,7 @@ pub(crate) fn is_of_a_later_version(bytes: &[u8]) -> bool {
     number.is_some_and(|number| number > 1)
 }
 
-/// The edition that a format file names, 0 for none. `None`: it is not of this version.
+/// The cluster version in a format file, or 0 if it has none; `None` for another WAL format.
 pub(crate) fn edition_in(bytes: &[u8]) -> Option<u32> {
     if bytes == VERSION.as_bytes() {
         return Some(0);

@@ -5,7 +5,7 @@
 //! zero 4 · crc 4`, all little endian. The checksum covers the 44 bytes before it and the payload.
 //! The payloads from a frame flagged first to one flagged last are together one `Append`.
 //!
-//! Field numbers are for ever. Not here: what a reader concludes from frames (`log::recovery`).
+//! Field numbers are never reused. `log::recovery` interprets the frames.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ use crate::log::GroupKey;
 
 /// Bytes of a frame before its payload.
 pub(crate) const HEADER_LEN: usize = 48;
-/// No reader believes in a longer payload.
+/// Readers reject a longer payload.
 pub(crate) const PAYLOAD_MAX: usize = 1 << 20;
 /// Frames begin at multiples of this.
 pub(crate) const ALIGN: usize = 8;
@@ -22,7 +22,7 @@ const MAGIC: [u8; 4] = *b"OLf\x01";
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
 
-/// Where in its append a frame stands.
+/// Flags that mark the first and last frame of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place(u8);
 
@@ -41,7 +41,7 @@ impl Place {
     }
 }
 
-/// What a frame says about itself.
+/// A decoded frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) place: Place,
@@ -64,7 +64,7 @@ pub(crate) fn frame_len(payload: usize) -> usize {
 }
 
 impl Header {
-    /// Writes header and checksum into `frame`, which holds the payload at its place already.
+    /// Writes the header and checksum into `frame`, which must already contain the payload.
     /// Returns the checksum, for the next frame's chain.
     pub(crate) fn seal(&self, frame: &mut [u8]) -> u32 {
         let (head, payload) = frame.split_at_mut(HEADER_LEN);
@@ -82,7 +82,7 @@ impl Header {
         crc
     }
 
-    /// The frame that begins `bytes`, if it is whole and undamaged.
+    /// Parses the frame at the start of `bytes`, if it is complete and intact.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let head = bytes.first_chunk::<HEADER_LEN>()?;
         if head[0..4] != MAGIC {
@@ -105,20 +105,20 @@ impl Header {
         })
     }
 
-    /// Whether the damaged bytes here were written as the frame that should follow: after damage to
-    /// some of its fields the others still say so. What a recycled file holds of old never does.
+    /// Whether these corrupt bytes were written as the expected next frame, judging by the header fields that survived.
+    /// Stale data in a recycled file never matches.
     pub(crate) fn is_remnant(bytes: &[u8], generation: u64, sequence: u64, chain: u32) -> bool {
         let is_of_segment = |head: &[u8; HEADER_LEN]| u64_at(head, 16) == generation;
         bytes.first_chunk().is_some_and(is_of_segment) || Self::follows(bytes, sequence, chain)
     }
 
-    /// The same by number and chain alone, which no longer holds once the log has gone on.
+    /// Like `is_remnant`, but by sequence and chain only, which stop matching once the log has advanced.
     pub(crate) fn follows(bytes: &[u8], sequence: u64, chain: u32) -> bool {
         let Some(head) = bytes.first_chunk::<HEADER_LEN>() else { return false };
         u64_at(head, 24) == sequence || (chain != 0 && u32_at(head, 12) == chain)
     }
 
-    /// The header of a frame that is none: it only says that one was begun here.
+    /// An invalid header that only records that a frame was started here.
     pub(crate) fn remnant(generation: u64, sequence: u64, chain: u32) -> [u8; HEADER_LEN] {
         let mut head = [0; HEADER_LEN];
         head[12..16].copy_from_slice(&chain.to_le_bytes());
@@ -145,24 +145,24 @@ fn u64_at(head: &[u8; HEADER_LEN], at: usize) -> u64 {
     u64::from(u32_at(head, at)) | u64::from(u32_at(head, at + 4)) << 32
 }
 
-/// All that one append writes.
+/// The payload of one atomic append.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Append {
     #[prost(message, repeated, tag = "1")]
     pub(crate) records: Vec<Record>,
-    /// Every group there is, as of before this append. Opens each segment.
+    /// All groups that existed before this append. Present at the start of each segment.
     #[prost(message, optional, tag = "2")]
     pub(crate) roll_call: Option<RollCall>,
-    /// What the append before this one touched, so that its loss can be told exactly.
+    /// The groups that the previous append touched, so that its loss can be attributed exactly.
     #[prost(message, optional, tag = "3")]
     pub(crate) previous: Option<Previous>,
-    /// Segments with a lower ordinal hold nothing that is needed. 0: not said here.
+    /// Segments with a lower ordinal are obsolete; 0 if unset.
     #[prost(uint64, tag = "4")]
     pub(crate) oldest: u64,
-    /// A tail was cut off here. It passes for an unfinished write, and may have been a durable one.
+    /// A tail was truncated here. It looked like a torn write, but may have been durable.
     #[prost(bool, tag = "5")]
     pub(crate) cut: bool,
-    /// The size of the file that it stands in, which no crash makes shorter. 0: not said here.
+    /// The size of this segment's file, which a crash cannot reduce; 0 if unset.
     #[prost(uint64, tag = "6")]
     pub(crate) segment_bytes: u64,
 }
@@ -205,7 +205,7 @@ pub(crate) struct Previous {
     pub(crate) first_sequence: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) touched: Vec<Present>,
-    /// That append said that a tail was cut off.
+    /// That append recorded a truncated tail.
     #[prost(bool, tag = "3")]
     pub(crate) cut: bool,
 }
@@ -219,8 +219,7 @@ pub(crate) struct Record {
     pub(crate) number: u64,
     #[prost(oneof = "Fact", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub(crate) fact: Option<Fact>,
-    /// Of a group that was destroyed and opened again, and so counts from 1 again: the sequence at which that was.
-    /// Otherwise 0.
+    /// The sequence at which the group was recreated and its record numbers restarted from 1; 0 if it never was.
     #[prost(uint64, tag = "10")]
     pub(crate) life: u64,
 }
@@ -254,7 +253,7 @@ pub(crate) struct Entries {
     pub(crate) entries: Vec<Bytes>,
 }
 
-/// What a group still needs of a segment that is about to be recycled. Replaces nothing newer.
+/// A group's live records, copied from a segment that is about to be recycled. Never overrides newer records.
 #[expect(clippy::struct_excessive_bools, reason = "the form on disk")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Carried {
@@ -266,7 +265,7 @@ pub(crate) struct Carried {
     pub(crate) sealed: bool,
     #[prost(message, repeated, tag = "4")]
     pub(crate) runs: Vec<Entries>,
-    /// A tail was cut off, and the group's owner has written no state since.
+    /// A tail was truncated, and the group has written no state record since.
     #[prost(bool, tag = "5")]
     pub(crate) cut: bool,
 }

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::format::v1::{self, Fact};
 use crate::mutants;
 
-/// The part of a group that decides whether a record fits.
+/// The per-group state needed to validate a record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Head {
     /// Number of the newest record.
@@ -24,25 +24,25 @@ pub(super) struct Head {
     pub(super) sealed: bool,
 }
 
-/// Where an append lies.
+/// The location of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct At {
     /// Ordinal of the segment that holds the record.
     pub(super) ordinal: u64,
-    /// Of its first frame.
+    /// Sequence of its first frame.
     pub(super) sequence: u64,
 }
 
-/// Entries that follow each other in one segment.
+/// Consecutive entries in one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) count: u64,
     pub(super) ordinal: u64,
-    /// The sequence of the append that began it: entries of these indexes that were written before are replaced.
+    /// Sequence of the append that started the run. It supersedes earlier entries at these indexes.
     pub(super) since: u64,
-    /// What followed it was cut off, so the next entries begin another.
+    /// The entries after it were truncated, so the next ones start a new run.
     is_closed: bool,
-    /// About how many bytes, for deciding what is worth recycling.
+    /// Approximate size, for deciding whether to recycle a segment.
     bytes: u64,
 }
 
@@ -56,11 +56,11 @@ pub(super) struct Group {
     /// Segment that proves the group's existence, compaction and sealing; 0 while none was seen.
     pub(super) facts_at: u64,
     pub(super) tail: Tail,
-    /// Segment that says that its tail was cut, while it is. That says nothing else of the group.
+    /// The segment that records the truncated tail, while `tail` is `Cut`. It proves nothing else about the group.
     cut_at: u64,
     /// By index of the first entry. Invariant: disjoint; together `compacted + 1 ..= last`.
     pub(super) runs: BTreeMap<u64, Run>,
-    /// Set when records were lost: nothing about the group can be believed.
+    /// Set if records were lost, which makes everything about the group unreliable.
     pub(super) damage: Option<Damage>,
 }
 
@@ -68,12 +68,12 @@ pub(super) struct Group {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index {
     pub(super) groups: BTreeMap<GroupKey, Group>,
-    /// Those that were destroyed, and of which records may still be there.
+    /// Destroyed groups whose records may still be on disk.
     destroyed: BTreeSet<GroupKey>,
 }
 
 impl Group {
-    /// Takes note of a record of this group that lies there.
+    /// Indexes one of this group's records.
     pub(super) fn note(&mut self, record: &v1::Record, at: At) {
         let ordinal = at.ordinal;
         (self.head.life, self.head.number) = (record.life, record.number);
@@ -177,7 +177,7 @@ impl Group {
         if let Some((start, run)) = self.runs.range(..next).next_back().map(|(start, run)| (*start, *run))
             && start + run.count > next
         {
-            // Only part of a run is carried, which happens where a reader lacks what came before.
+            // Only part of a run is carried forward, which happens when replay lacks the earlier records.
             let count = start + run.count - next;
             later.insert(next, Run { count, bytes: run.bytes / run.count * count, ..run });
         }
@@ -211,7 +211,7 @@ impl Group {
 }
 
 impl Head {
-    /// Judges a record and says what the group looks like after it; `None` for a destroyed group.
+    /// Validates a record and returns the group's next head; `None` for a destroyed group.
     fn after(head: Option<Self>, record: &Record) -> Result<Option<Self>, String> {
         let Some(mut head) = head else {
             return match record {
@@ -249,14 +249,14 @@ impl Head {
 }
 
 impl Index {
-    /// Judges the records of the append at `sequence`, and gives each its life and its number.
+    /// Validates the records of the append at `sequence`, and assigns each its `life` and `number`.
     pub(super) fn check(&self, records: &[Record], sequence: u64) -> Result<Vec<(u64, u64)>, Error> {
         let mut heads: BTreeMap<GroupKey, Option<Head>> = BTreeMap::new();
         let mut numbers = Vec::with_capacity(records.len());
         for record in records {
             let group = record.group();
             let known = self.groups.get(&group);
-            // What follows its end in one append is of a new beginning.
+            // Records after `Destroyed` in the same append belong to the recreated group.
             let is_over = matches!(record, Record::Destroyed { .. }) || heads.contains_key(&group);
             if known.is_some_and(|known| known.damage.is_some()) && !is_over {
                 return Err(Error::Quarantined { group });
@@ -274,7 +274,7 @@ impl Index {
         Ok(numbers)
     }
 
-    /// Takes note of a record that lies there.
+    /// Indexes a record.
     pub(super) fn note(&mut self, record: &v1::Record, at: At) {
         let key = GroupKey::from(record.group);
         match record.fact {
@@ -286,7 +286,7 @@ impl Index {
         }
     }
 
-    /// Takes note of a tail that was cut off: every group may have lost something with it.
+    /// Records a truncated tail, in which any group may have lost records.
     pub(super) fn note_cut(&mut self, ordinal: u64) {
         if mutants::active("cut-tail-forgotten") {
             return;
@@ -304,7 +304,7 @@ impl Index {
         self.groups.get(key).map_or(Tail::Whole, |group| group.tail)
     }
 
-    /// The groups that still need something of a segment, and about how many bytes.
+    /// The groups with live records in a segment, and the approximate size of those records.
     pub(super) fn live(&self, ordinal: u64) -> (BTreeSet<GroupKey>, u64) {
         let living = self.groups.iter().filter(|(_, group)| group.needs(ordinal));
         living.fold((BTreeSet::new(), 0), |(mut keys, bytes), (key, group)| {

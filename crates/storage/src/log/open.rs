@@ -35,7 +35,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     check_length(&*disk, dir, &found, newest_bytes)?;
     check_oldest(&*disk, dir, &found, outcome.oldest, known)?;
     if outcome.roster == Roster::GroupsMayBeMissing {
-        // A roll call would list those that are known, and the next start would take them for all.
+        // A roll call would list only the known groups, and the next start would take it as complete.
         let mut log = Wal::assemble(disk, dir, options, lock);
         log.poison("open", &"a group may be missing");
         return Ok((log, untouched(dir, &found, outcome, damage)));
@@ -69,7 +69,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     Ok((log, Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean }))
 }
 
-/// What was found, of a log that is left as it is.
+/// The recovery result for a log that is left unmodified.
 fn untouched(dir: &Path, found: &Survey, outcome: Outcome, damage: Vec<Damage>) -> Recovered {
     let newest = found.ordinals.last().copied().unwrap_or(1);
     let (file, offset) = (segment::path(dir, newest), len_u64(end_of(found, newest).0));
@@ -78,8 +78,8 @@ fn untouched(dir: &Path, found: &Survey, outcome: Outcome, damage: Vec<Damage>) 
     Recovered { groups, quarantined, remains, salvageable, damage, roster, tail, was_clean: false }
 }
 
-/// Segments were put back beside a log that was begun while they were away. Those with the lower ordinals would pass
-/// for leftovers of the others, and go. Logs begin at random ordinals, and none has so many.
+/// Rejects segments restored next to a log that was created in their absence. Those with the lower ordinals would be
+/// deleted as leftovers. Logs start at random ordinals, and no single log spans such a gap.
 fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
     match found.strays.first().zip(found.ordinals.first()) {
         Some((stray, first)) if first - stray > u64::from(u32::MAX) => {
@@ -92,7 +92,8 @@ fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
     }
 }
 
-/// A segment has its size before it has its name. The newest, cut short since, would pass for a log that ends there.
+/// Rejects a truncated newest segment, which would look like the end of the log. Segments are sized before they are
+/// named.
 fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey, said: u64) -> Result<(), Error> {
     let Some(newest) = found.ordinals.last().copied() else { return Ok(()) };
     let made = said.max(APART);
@@ -112,8 +113,8 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Lock>, Error> {
     })
 }
 
-/// The format file is written last when a log is made: with it there are segments, and without it
-/// there is nothing in them.
+/// The format file is written last when a log is created. If it exists there must be segments; otherwise they must be
+/// empty.
 fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> {
     if known && found.ordinals.is_empty() {
         let why = "the format file exists, so a WAL is expected".to_owned();
@@ -127,8 +128,8 @@ fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> 
     Ok(())
 }
 
-/// Segments up to the oldest needed one may be gone; one behind it may not. Where what has let it go is lost, groups miss
-/// what was carried out of it by their numbers; but nobody misses what was in a tail that is cut off.
+/// Only segments before the oldest needed one may be missing. If the append that released a segment is lost, record
+/// numbers reveal any missing carried-forward records, except those in a truncated tail.
 fn check_oldest(
     disk: &dyn Disk,
     dir: &Path,
@@ -137,7 +138,7 @@ fn check_oldest(
     known: bool,
 ) -> Result<(), Error> {
     let Some(first) = found.ordinals.first().copied() else { return Ok(()) };
-    // A log that was being made when the process stopped has said nothing yet.
+    // A log whose creation was interrupted has not recorded its oldest segment yet.
     let is_begun = known || oldest > 0;
     if first > oldest.max(1) && is_begun && (!may_be_later || ends_in_a_cut(disk, dir, found)?) {
         let why = format!("segments from {} on are needed", oldest.max(1));
@@ -152,7 +153,7 @@ fn ends_in_a_cut(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<bool, Er
     Ok(is_cut(found, newest, &bytes))
 }
 
-/// Whether a tail has to be cut off; `bytes` are those of the newest segment.
+/// Whether a tail must be truncated; `bytes` is the newest segment.
 fn is_cut(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
     // This segment has no durability marker for the end of the previous one, which was not checked for a
     // remnant.
@@ -160,8 +161,8 @@ fn is_cut(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
     found.reading.end.verdict() != Verdict::Quarantine && (is_empty || has_remnant(found, newest, bytes))
 }
 
-/// Whether something was begun behind the believed appends of the newest segment: right there, or where a note would
-/// stand, behind which the log goes on.
+/// Whether a write was started after the newest segment's valid appends: either directly after them, or at the next
+/// durability marker position, from which the log would have continued.
 fn has_remnant(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
     let (end, _) = end_of(found, newest);
     let (sequence, chain) = (found.reading.last_sequence + 1, found.reading.last_crc);
@@ -172,11 +173,11 @@ fn has_remnant(found: &Survey, newest: u64, bytes: &[u8]) -> bool {
         || Header::follows(from(note), sequence, chain)
 }
 
-/// What the appends say.
+/// The result of replaying all appends.
 struct Replayed {
     outcome: Outcome,
     damage: Vec<Damage>,
-    /// The size that the newest segment was made with; 0 where nothing in it says so.
+    /// The newest segment's original size; 0 if it does not record one.
     newest_bytes: u64,
 }
 
@@ -203,15 +204,15 @@ fn replay(disk: &dyn Disk, dir: &Path, found: &Survey) -> Result<Replayed, Error
     Ok(Replayed { outcome: replay.finish(), damage, newest_bytes })
 }
 
-/// The newest segment, ready to go on in.
+/// The newest segment, ready for appends.
 struct Settled {
     current: Option<Segment>,
     tail: TailReport,
-    /// Where a write that was begun behind it is cut off, the log has to say so.
+    /// Whether a partial write was truncated, which the log must then record.
     end: Tail,
 }
 
-/// Cuts off what was not finished, writes again what is not proven durable, and syncs.
+/// Truncates the unfinished tail, rewrites everything not proven durable, and syncs.
 fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Settled, Error> {
     let reading = &found.reading;
     let Some(newest) = found.ordinals.last().copied() else {
@@ -229,12 +230,13 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
         let last = leftovers.map(Found::end).max().unwrap_or(end);
         let claimed = Header::claimed_len(&bytes[end.min(bytes.len())..], newest).unwrap_or(0);
         torn = (last - end).max(claimed.min(bytes.len().saturating_sub(end)));
-        // Leftovers would be of this generation, and must not stand behind what is written next.
+        // Leftovers would have this generation, so they must not remain after the next write.
         let mut remains = vec![0; torn];
         if has_remnant(found, newest, &bytes) {
             let head = Header::remnant(newest, reading.last_sequence + 1, reading.last_crc);
             if torn > head.len() {
-                // First, or a power cut could keep the zeros alone: in the gap before a note nothing else tells.
+                // Sync the remnant first. A power cut could keep only the zeros, and the gap before a marker holds no
+                // other evidence.
                 write(&segment, &head, end)?;
                 segment.file.sync_all().map_err(Error::io("sync", &segment.path))?;
             }
@@ -258,7 +260,7 @@ fn settle(disk: &dyn Disk, dir: &Path, found: &Survey, first: u64) -> Result<Set
     Ok(Settled { current: Some(segment), tail, end })
 }
 
-/// Nothing is cut off on the word of a single reading: a disk that once reads wrong may read right.
+/// Requires two matching reads before truncation, because a misread may be transient.
 fn check_same(found: &Survey, segment: &Segment, bytes: &[u8]) -> Result<(), Error> {
     let before = found.frames.iter().filter(|frame| frame.ordinal == segment.ordinal);
     let now = scan(bytes, segment.ordinal);
@@ -272,8 +274,8 @@ fn check_same(found: &Survey, segment: &Segment, bytes: &[u8]) -> Result<(), Err
     Err(Error::CorruptLog { file: segment.path.clone(), offset: 0, why })
 }
 
-/// Where the believed appends of the newest segment end, and where those begin that no frame and
-/// no closing record says to be durable.
+/// The offsets in the newest segment where the valid appends end, and where those begin that no frame or closing record
+/// marks durable.
 fn end_of(found: &Survey, newest: u64) -> (usize, usize) {
     let whole = found.reading.steps.iter().filter_map(|step| match step {
         Step::Append(frames) => frames.first().zip(frames.last()),
@@ -301,12 +303,12 @@ fn write_format(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     replace(disk, dir, &survey::format_path(dir), VERSION.as_bytes())
 }
 
-/// Notes durably, in the directory of a log that is open, that no program of an earlier edition may use it.
+/// Durably records the minimum cluster version that a program needs to use this directory. The log must be open.
 pub fn note_edition(disk: &dyn Disk, dir: &Path, edition: u32) -> Result<(), Error> {
     replace(disk, dir, &survey::format_path(dir), with_edition(edition).as_bytes())
 }
 
-/// Puts a small file in place of another, durably: after a crash it is the old one or the new one.
+/// Atomically and durably replaces a small file.
 pub(super) fn replace(disk: &dyn Disk, dir: &Path, path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let unfinished = path.with_extension("new");
     let file = disk.open(&unfinished, Mode::Create).map_err(Error::io("create", &unfinished))?;
@@ -322,7 +324,7 @@ pub(super) fn len_u64(len: usize) -> u64 {
 }
 
 impl Wal {
-    /// Takes over what the survey found.
+    /// Initialises the in-memory state from the survey.
     fn resume(
         &mut self,
         reading: &super::recovery::Reading,

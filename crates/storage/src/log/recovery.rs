@@ -24,37 +24,37 @@ pub(super) enum Row {
     CoveredByClosing,
 }
 
-/// What a row makes of the place.
+/// The outcome of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The log goes on where the last whole append ends.
+    /// The log continues after the last complete append.
     Continue,
-    /// What follows the last whole append was promised to nobody.
+    /// Nothing after the last complete append was acknowledged.
     Truncate,
-    /// Durable records are gone.
+    /// Durable records are lost.
     Quarantine,
 }
 
-/// What is known about a place where the chain does not go on.
+/// What is known about a break in the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Evidence {
     /// Sequence of the frame that should be there.
     pub(super) expected: u64,
-    /// Highest sequence that any intact frame knew to be durable.
+    /// Highest sequence that any intact frame marks durable.
     pub(super) watermark: u64,
     /// Sequence in the closing record; 0 if there is none.
     pub(super) closed: u64,
     pub(super) place: Place,
 }
 
-/// What stands around such a place.
+/// The frames around a break.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
-    /// Before it good frames of an append, whose last frame is missing.
+    /// After valid frames of an append whose last frame is missing.
     InAppend,
-    /// A whole append before it, intact frames after it.
+    /// After a complete append, and before other intact frames.
     BeforeFrames,
-    /// A whole append before it, no intact frame after it.
+    /// After a complete append, with no intact frame following.
     AtEnd,
 }
 
@@ -98,11 +98,11 @@ impl Row {
 /// Frames of one whole append, in order.
 pub(super) type Whole = Vec<Found>;
 
-/// One step of the log as it can be believed.
+/// A valid append or a gap.
 #[derive(Debug)]
 pub(super) enum Step {
     Append(Whole),
-    /// Frames from sequence `from` up to but excluding `to` are gone; they began about here.
+    /// Frames with sequences `from..to` are lost; they began at about this position.
     Lost {
         from: u64,
         to: u64,
@@ -112,15 +112,15 @@ pub(super) enum Step {
     },
 }
 
-/// The log as it can be believed, and its end.
+/// The log's valid appends and gaps, and how it ends.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) steps: Vec<Step>,
     /// Row at the end of the log.
     pub(super) end: Row,
-    /// Sequence of the last believed or lost frame.
+    /// Sequence of the last accepted or lost frame.
     pub(super) last_sequence: u64,
-    /// Checksum of the last believed frame.
+    /// Checksum of the last accepted frame.
     pub(super) last_crc: u32,
     /// Highest sequence known to be durable.
     pub(super) watermark: u64,
@@ -142,7 +142,7 @@ pub(super) fn read(frames: &[Found], oldest: u64, closed: u64) -> Reading {
 struct Walk {
     steps: Vec<Step>,
     open: Whole,
-    /// Sequence and checksum of the last frame that was believed, whole append or not.
+    /// Sequence and checksum of the last accepted frame, even if its append is incomplete.
     sequence: u64,
     crc: u32,
     /// Where it ended.
@@ -183,12 +183,12 @@ impl Walk {
         let header = &frame.header;
         let at_start = self.steps.is_empty() && self.open.is_empty();
         if at_start && header.place.is_first() && (frame.ordinal, frame.offset) == (self.ordinal, 0) {
-            // The oldest segment there is begins the log; what came before is not needed.
+            // The log starts with the oldest segment; anything earlier is obsolete.
             self.believe(frame);
             return true;
         }
         if header.generation != frame.ordinal {
-            // Only the seeded bug lets such a frame come here.
+            // Reachable only with the seeded bug.
             self.believe(frame);
             return true;
         }
@@ -198,7 +198,7 @@ impl Walk {
             return true;
         }
         if header.sequence <= self.sequence {
-            return true; // A leftover. What it says about durability is in the watermark already.
+            return true; // A leftover. Its watermark has already been counted.
         }
         let evidence = self.evidence(Place::BeforeFrames);
         let row = decide(&evidence);
@@ -278,7 +278,7 @@ mod tests {
         Found { header, ordinal: 1, offset: usize::try_from(sequence - 1).unwrap() * v1::HEADER_LEN }
     }
 
-    /// What is believed and lost, as in "1 2 !3-4 5", and the row at the end.
+    /// The accepted and lost sequences, as in "1 2 !3-4 5", and the final row.
     fn check(frames: &[Found], closed: u64) -> (String, Row) {
         let reading = read(frames, 1, closed);
         let step = |step: &Step| match step {
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn torn_tail() {
-        // 2 is gone, and 3 does not know it to be durable.
+        // Frame 2 is missing, and 3 does not mark it durable.
         let frames = [frame(1, 0, "whole"), frame(3, 1, "whole")];
         assert_eq!(check(&frames, 0), ("1".to_owned(), Row::TornTail));
         assert_eq!(check(&frames, 1), ("1".to_owned(), Row::TornTail));
@@ -318,7 +318,7 @@ mod tests {
     fn covered_by_later_frame() {
         let frames = [frame(1, 0, "whole"), frame(3, 2, "whole"), frame(4, 2, "whole")];
         assert_eq!(check(&frames, 0), ("1 !2-2 3 4".to_owned(), Row::CleanEnd));
-        // Half an append is lost: the other half is not believed.
+        // Half an append is lost, so the other half is discarded.
         let frames = [frame(1, 0, "whole"), frame(3, 1, "last"), frame(4, 3, "whole")];
         assert_eq!(check(&frames, 0), ("1 !2-3 4".to_owned(), Row::CleanEnd));
         let frames = [frame(1, 0, "whole"), frame(2, 1, "first"), frame(4, 3, "whole")];
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_leftover_of_an_earlier_tail_is_not_replayed() {
-        // The log ended before 3 once, was cut off, and went on with another 3.
+        // The log was once truncated before frame 3, and continued with a different frame 3.
         let mut leftover = frame(4, 2, "whole");
         leftover.header.chain = 77;
         let frames = [frame(1, 0, "whole"), frame(2, 1, "whole"), frame(3, 2, "whole"), leftover];

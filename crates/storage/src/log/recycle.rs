@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 use crate::mutants;
 
-/// A log of more segments than these is worth carrying much forward.
+/// Above this many segments, expensive recycling is worthwhile.
 const LONG: u64 = 6;
 
 /// A group's latest records in one segment. Each carries the sequence number of its append, because if a
@@ -39,7 +39,7 @@ impl Wal {
         self.recycle_beyond(LONG, reserved)
     }
 
-    /// The same where the disk is full: a short log may be all that it has room for.
+    /// Recycles more aggressively on a full disk, which may fit only a short log.
     pub(super) fn make_room(&mut self) -> Result<(), Error> {
         self.check_alive()?;
         let recycled = self.recycle_beyond(2, 0);
@@ -70,7 +70,7 @@ impl Wal {
             if !self.is_worthwhile(bytes, long)? {
                 return Ok(());
             }
-            // What cannot be read back intact stays where it is, until its group has written it again.
+            // A record that cannot be read back intact pins the segment until its group rewrites it.
             let records = self.still_needed(&groups)?;
             self.usage.unreadable = records.is_none().then_some(self.oldest);
             let Some(records) = records else { return Ok(()) };
@@ -91,7 +91,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Cheap is a quarter of a segment; more where the log has more than `long` segments and is mostly dead.
+    /// Copying up to a quarter of a segment is worthwhile; more if the log exceeds `long` segments and is mostly
+    /// obsolete.
     fn is_worthwhile(&self, bytes: u64, long: u64) -> Result<bool, Error> {
         if bytes <= self.cheap_bytes() {
             return Ok(true);
@@ -102,8 +103,7 @@ impl Wal {
         Ok(count > long && live <= count * self.options.segment_bytes / 2)
     }
 
-    /// The records that carry forward what `groups` need of the oldest segment; none if any of it
-    /// cannot be read back.
+    /// The records that carry the live data of `groups` out of the oldest segment; `None` if any is unreadable.
     fn still_needed(&self, groups: &BTreeSet<GroupKey>) -> Result<Option<Vec<v1::Record>>, Error> {
         if groups.is_empty() {
             return Ok(Some(Vec::new()));
@@ -185,7 +185,7 @@ impl Holding {
     }
 }
 
-/// What is live of a group in segment `ordinal`; none if the segment does not hold it any more.
+/// A group's live records in segment `ordinal`; `None` if the segment has lost any.
 pub(super) fn carried(group: &Group, mut holding: Holding, ordinal: u64) -> Option<Carried> {
     let written_since = |since: u64, (sequence, bytes): (u64, Bytes)| {
         (sequence >= since || mutants::active("replaced-record-carried-forward")).then_some(bytes)

@@ -12,26 +12,26 @@ use super::types::{Damage, GroupKey, GroupLog, Remains, Roster, Tail};
 use crate::format::v1::{self, Append, Fact, Present};
 use crate::mutants;
 
-/// What is rebuilt of one group besides the index.
+/// A group's replayed state record and entries.
 #[derive(Debug, Default)]
 struct Content {
     state: Option<Bytes>,
     entries: BTreeMap<u64, Bytes>,
 }
 
-/// What a damaged group has written last, since the newest loss.
+/// The records that a damaged group wrote after the latest gap.
 #[derive(Debug, Default)]
 struct Ending {
     state: Option<Bytes>,
     entry: Option<(u64, Bytes)>,
-    /// As if nothing had come before.
+    /// Indexed from these records alone.
     group: Group,
     content: Content,
-    /// Entries are among it. They replace all later ones, so where the log ends is known from there on.
+    /// The records include entries. Those replace all higher indexes, so the end of the log is known.
     knows_last: bool,
 }
 
-/// Appends that are gone, and what was open before them: whatever explains these says nothing about that.
+/// A gap, and the uncertainty left by earlier gaps. Explaining this gap does not resolve those.
 #[derive(Debug)]
 struct Loss {
     /// The first lost sequence.
@@ -43,9 +43,9 @@ struct Loss {
 /// Which segments are needed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Oldest {
-    /// None below this; 0: nothing has said so.
+    /// Segments below this ordinal are obsolete; 0 if unknown.
     pub(super) ordinal: u64,
-    /// Frames are lost since, and newer word may be among them.
+    /// Later frames are lost, and may have held a higher value.
     pub(super) may_be_later: bool,
 }
 
@@ -57,17 +57,17 @@ pub(super) struct Replay {
     endings: BTreeMap<GroupKey, Ending>,
     /// Groups that may have lost records at the newest loss.
     in_question: BTreeMap<GroupKey, Damage>,
-    /// A loss after which no list of all groups was seen.
+    /// A gap that no roll call has followed.
     unlisted: Option<Damage>,
     /// The newest loss, while no append after it has explained it yet.
     unexplained: Option<Loss>,
     oldest: Oldest,
-    /// What the newest append touched, for the next one to say.
+    /// Summary of the newest append, for the next one to include.
     pub(super) previous: Option<v1::Previous>,
     started: bool,
 }
 
-/// What replay leaves.
+/// The result of a replay.
 pub(super) struct Outcome {
     pub(super) index: Index,
     pub(super) groups: BTreeMap<GroupKey, GroupLog>,
@@ -80,7 +80,7 @@ pub(super) struct Outcome {
 }
 
 impl Replay {
-    /// Records from sequence `from` on are gone.
+    /// Records a gap that starts at sequence `from`.
     pub(super) fn lose(&mut self, from: u64, damage: &Damage) {
         let (in_question, unlisted) = (self.in_question.keys().copied().collect(), self.unlisted.take());
         self.unexplained = Some(Loss { from, in_question, unlisted });
@@ -107,7 +107,7 @@ impl Replay {
         if let Some(roll_call) = &append.roll_call {
             self.call(roll_call);
         }
-        // The append that said so may be lost. It has no records, so to hear it twice changes nothing.
+        // The append that recorded the truncation may be lost. It has no records, so noting it twice is harmless.
         if append.cut || append.previous.as_ref().is_some_and(|previous| previous.cut) {
             self.index.note_cut(ordinal);
             self.endings.values_mut().for_each(|ending| ending.group.tail = Tail::Cut);
@@ -121,7 +121,7 @@ impl Replay {
         self.previous = Some(previous(first_sequence, &touched, &self.index, append.cut));
     }
 
-    /// The append before this one is lost, and this one says all that was in it.
+    /// Attributes a lost append to its groups, using the summary in the next append.
     fn explain(&mut self, loss: Loss, previous: &v1::Previous) {
         if previous.first_sequence > loss.from {
             return;
@@ -137,12 +137,12 @@ impl Replay {
         self.unlisted = loss.unlisted;
     }
 
-    /// Compares a list of all groups with those known here.
+    /// Compares a roll call with the groups replayed so far.
     fn call(&mut self, roll_call: &v1::RollCall) {
         let listed: BTreeSet<GroupKey> =
             roll_call.present.iter().map(|present| present.group.into()).collect();
         if !self.started {
-            // The log begins here: what the groups had before comes later, carried forward.
+            // The log starts here. Earlier live records appear later, carried forward.
             for present in &roll_call.present {
                 let group = self.index.groups.entry(present.group.into()).or_default();
                 (group.head.life, group.head.number) = (present.life, present.number);
@@ -151,7 +151,7 @@ impl Replay {
         for present in &roll_call.present {
             self.present(present);
         }
-        // A known group that is not listed was destroyed in what is lost; it stays in question.
+        // A known but unlisted group was destroyed inside the gap, and still counts as affected.
         self.in_question.retain(|key, _| !listed.contains(key));
         for (key, damage) in std::mem::take(&mut self.in_question) {
             self.damage(key, damage);
@@ -210,7 +210,7 @@ impl Replay {
         self.contents.entry(key).or_default().note(record);
     }
 
-    /// Ends the replay: who could not be proven whole is quarantined.
+    /// Ends the replay and quarantines every group not proven intact.
     pub(super) fn finish(mut self) -> Outcome {
         for (key, damage) in std::mem::take(&mut self.in_question) {
             self.damage(key, damage);
@@ -252,7 +252,7 @@ impl Ending {
                 self.knows_last |= !entries.entries.is_empty();
                 self.entry = (entries.first..).zip(entries.entries.iter().cloned()).last();
             }
-            // What is carried forward is older than what it follows.
+            // Carried-forward data is older than the records before it.
             Some(
                 Fact::Carried(_)
                 | Fact::Compacted(_)
@@ -324,14 +324,14 @@ impl Content {
     }
 }
 
-/// What an append touched, in the form in which the next one repeats it.
+/// Summarises an append, for the next one to include.
 pub(super) fn previous(
     first_sequence: u64,
     touched: &BTreeMap<GroupKey, u64>,
     index: &Index,
     cut: bool,
 ) -> v1::Previous {
-    // A group that was destroyed is named all the same: its loss must show too.
+    // Include destroyed groups, so that losing that record is detected too.
     let present = |(key, number): (&GroupKey, &u64)| Present {
         group: (*key).into(),
         life: index.groups.get(key).map_or(0, |group| group.head.life),

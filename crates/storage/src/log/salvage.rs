@@ -13,9 +13,8 @@ use crate::error::Error;
 use crate::format::v1::{self, Append, Carried, Fact};
 
 impl Wal {
-    /// Writes the [salvageable](Recovered::salvageable) groups again, durably; from then on they are among the
-    /// [`Recovered::groups`]. Returns them with their damage. One for which the disk has no room stays as it is; any
-    /// error ends the log's life.
+    /// Durably rewrites the [salvageable](Recovered::salvageable) groups, moves them to [`Recovered::groups`] and
+    /// returns them with their damage. A group that does not fit on the disk is skipped; any error poisons the log.
     pub fn salvage(&mut self, found: &mut Recovered) -> Result<Vec<(GroupKey, Damage)>, Error> {
         let mut salvaged = Vec::new();
         for (group, log) in std::mem::take(&mut found.salvageable) {
@@ -35,14 +34,14 @@ impl Wal {
         Ok(salvaged)
     }
 
-    /// Whether one append can hold all of a group's log, and the list of all groups that it may have to repeat.
+    /// Whether one append can hold a group's whole log plus a roll call.
     pub(super) fn has_room_for(&self, group: GroupKey, log: &GroupLog) -> bool {
         let bytes = |append: Append| append.encoded_len() + self.index.roll_call().encoded_len();
         let bytes_max = len_u64(self.options.append_bytes_max);
         self.anew(group, log).is_ok_and(|append| self.framed_len(bytes(append)) <= bytes_max)
     }
 
-    /// The append that ends a group, and begins it with all of `log`.
+    /// The append that destroys a group and recreates it from `log`.
     fn anew(&self, group: GroupKey, log: &GroupLog) -> Result<Append, Error> {
         let mut append = self.compose(&[Record::Destroyed { group }, Record::Opened { group }])?;
         let carried = Carried {

@@ -62,8 +62,8 @@ mod tests {
 
     const GROUP: GroupKey = GroupKey { partition: 1, lineage: 1, replica: 1 };
 
-    /// A value as whoever knows the format would send it: whole frames at every alignment, of the first segments
-    /// that a log has, each of which says that much is lost.
+    /// A payload that imitates valid frames at every alignment, for the lowest segment ordinals. Each frame implies a
+    /// large loss.
     fn forged() -> Bytes {
         let mut value = Vec::new();
         for generation in 1..=30 {
@@ -81,7 +81,7 @@ mod tests {
         forged().slice(..5_000)
     }
 
-    /// What is found of a log in which such values were stored, and whose segments were used again since.
+    /// Recovers a log that stored such payloads and then recycled its segments.
     fn found(first_ordinal: u64) -> Option<Recovered> {
         let (disk, options) = (SimDisk::new(1), Options { first_ordinal, ..Options::small() });
         let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
@@ -89,7 +89,7 @@ mod tests {
         log.append(&[Record::Opened { group: GROUP }]).unwrap();
         for first in 1..=20 {
             let upto = first - 1;
-            // The last one leaves most of what was in its segment before.
+            // The last value is short, which leaves most of the segment's stale data in place.
             let value = if first < 20 { forged() } else { last() };
             log.append(&[Record::Entries { group: GROUP, first, entries: vec![value] }]).unwrap();
             log.append(&[Record::Compacted { group: GROUP, upto }]).unwrap();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_among_zeros_is_found_wherever_it_is() {
+    fn frame_among_zeros_is_found_at_any_position() {
         let (frame, size) = (forged().slice(..HEADER_LEN), 3 * PAGE + 2 * HEADER_LEN);
         for offset in (0..=size - HEADER_LEN).step_by(ALIGN) {
             let mut bytes = vec![0; size];
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_looks_like_frames_is_taken_for_some_only_by_who_knows_the_ordinals() {
+    fn payload_can_imitate_frames_only_if_segment_ordinals_are_guessable() {
         let whole = found(0x1234_5678_9abc).unwrap();
         assert!(whole.damage.is_empty() && whole.groups[&GROUP].entries == [last()], "{:?}", whole.damage);
         assert!(found(1).is_none_or(|found| !found.damage.is_empty()), "the value is a good forgery");

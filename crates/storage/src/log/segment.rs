@@ -15,7 +15,7 @@ use crate::error::Error;
 
 /// Bytes read with one call.
 const PIECE: usize = 256 << 10;
-/// Bytes that are found to be zero with one comparison.
+/// Bytes checked for zero per comparison.
 pub(super) const PAGE: usize = 4 << 10;
 
 /// The segment that is written to.
@@ -30,7 +30,7 @@ pub(super) struct Segment {
     pub(super) size: u64,
 }
 
-/// A preallocated file that is no segment yet. Its bytes may be anything.
+/// A preallocated file for the next segment, with arbitrary contents.
 #[derive(Debug)]
 pub(super) struct Spare {
     file: Arc<dyn File>,
@@ -57,7 +57,7 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, Error> {
     Ok(ordinals)
 }
 
-/// Opens a segment that must be there.
+/// Opens an existing segment.
 pub(super) fn open(disk: &dyn Disk, dir: &Path, ordinal: u64, mode: Mode) -> Result<Segment, Error> {
     let path = path(dir, ordinal);
     let file = disk.open(&path, mode).map_err(Error::io("open", &path))?;
@@ -73,7 +73,7 @@ pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
         why: format!("invalid size of {} bytes", segment.size),
     })?;
     let mut bytes = vec![0; size];
-    // Most of a young segment is zero: what is not copied takes no memory.
+    // A new segment is mostly zeros, and pages that are not copied use no memory.
     let mut piece = vec![0; PIECE.min(size)];
     for start in (0..size).step_by(PIECE) {
         let piece = &mut piece[..PIECE.min(size - start)];
@@ -85,13 +85,13 @@ pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Whether all bytes are zero. Slices are compared many bytes at a time, which a loop that may end early is not.
+/// Whether all bytes are zero. Slice comparison is vectorised, unlike a loop with an early exit.
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
     static ZEROS: [u8; PAGE] = [0; PAGE];
     bytes.chunks(PAGE).all(|page| *page == ZEROS[..page.len()])
 }
 
-/// Finds the spare file or makes one. `Full` promises nothing and breaks nothing.
+/// Opens or creates the spare file. `Full` leaves the log usable.
 pub(super) fn spare(disk: &dyn Disk, dir: &Path, size: u64) -> Result<Spare, Error> {
     let path = spare_path(dir);
     let file = disk.open(&path, Mode::Create).map_err(full("create", &path, size))?;
@@ -100,8 +100,8 @@ pub(super) fn spare(disk: &dyn Disk, dir: &Path, size: u64) -> Result<Spare, Err
         file.set_len(size).map_err(Error::io("cut", &path))?;
     }
     if let Err(error) = file.allocate(0, size) {
-        // ext4 has given the file all that was left, and no checkpoint would find room; and a segment that is retired
-        // takes its place only if there is none. The first error says more than these would.
+        // Remove the partial file: ext4 gave it all remaining space, which checkpoints need, and a retired segment
+        // becomes the spare only if there is none. The original error is more useful than one from this cleanup.
         let _stays = file.set_len(0).and_then(|()| disk.remove(&path));
         return Err(full("reserve", &path, size)(error));
     }
@@ -123,7 +123,7 @@ impl Spare {
         if size > self.size {
             let path = spare_path(dir);
             if let Err(error) = self.file.allocate(0, size) {
-                // What it got before it failed would be missing for checkpoints.
+                // Release the partial allocation, because checkpoints need the space.
                 let _stays = self.file.set_len(self.size);
                 return Err(full("reserve", &path, size)(error));
             }
@@ -142,7 +142,7 @@ impl Spare {
     }
 }
 
-/// Takes a segment that nothing needs out of the log; it becomes the spare if there is none.
+/// Removes an obsolete segment from the log. It becomes the spare if there is none.
 pub(super) fn retire(disk: &dyn Disk, dir: &Path, ordinal: u64) -> Result<(), Error> {
     let (path, spare) = (path(dir, ordinal), spare_path(dir));
     if disk.exists(&spare).map_err(Error::io("look for", &spare))? {

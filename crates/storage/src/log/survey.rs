@@ -18,9 +18,9 @@ use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
 use crate::format::{VERSION, edition_in, is_of_a_later_version, v1};
 
-/// What is in the directory.
+/// The contents of a WAL directory.
 pub(super) struct Survey {
-    /// The segments that follow each other up to the newest.
+    /// The consecutive segments that end with the newest.
     pub(super) ordinals: Vec<u64>,
     /// Older segments, with a gap before the first of `ordinals`.
     pub(super) strays: Vec<u64>,
@@ -38,7 +38,7 @@ pub(super) fn closed_path(dir: &Path) -> PathBuf {
     dir.join("closed")
 }
 
-/// The edition that is noted in a log's directory, 0 for none. One above `known` is refused. Changes nothing.
+/// Reads the cluster version recorded in a WAL directory, or 0 if none. Fails if it is above `known`.
 pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
     let edition = check_format(disk, dir)?.unwrap_or(0);
     if edition > known {
@@ -49,7 +49,7 @@ pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Err
     Ok(edition)
 }
 
-/// Checks that the directory is of a version that this program knows, and says its edition. `None`: there is none yet.
+/// Checks that the directory's format is supported, and returns its cluster version; `None` without a format file.
 pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, Error> {
     let path = format_path(dir);
     let Some(bytes) = small_file(disk, &path)? else { return Ok(None) };
@@ -64,7 +64,7 @@ pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, E
     Err(Error::Format { path, found: format!("{found:?}"), known: format!("{:?}", VERSION.trim()) })
 }
 
-/// What to do about a format file that is damaged or gone. The edition is noted again by the next start.
+/// Repair advice for a corrupt or missing format file. The next start records the cluster version again.
 pub(super) fn mended_format() -> String {
     format!(
         "unless a newer version has used this directory, no data is lost: write the single line {:?} to the \
@@ -103,7 +103,7 @@ pub(super) fn closing_record(closed: &Closed) -> Vec<u8> {
     bytes
 }
 
-/// What the closing record says. A damaged one says nothing: it only ever adds certainty.
+/// Reads the closing record. A corrupt one is ignored, because it is only extra evidence.
 fn closed(disk: &dyn Disk, dir: &Path) -> Result<Closed, Error> {
     let Some(bytes) = small_file(disk, &closed_path(dir))? else { return Ok(Closed::default()) };
     let payload = Header::parse(&bytes).and_then(|header| bytes.get(HEADER_LEN..HEADER_LEN + header.length));
@@ -145,7 +145,7 @@ pub(crate) fn unvouched(disk: &dyn Disk, dir: &Path) -> Result<Option<(PathBuf, 
 }
 
 impl Step {
-    /// The place of a loss, for people.
+    /// Describes a gap for the operator.
     pub(super) fn damage(&self, dir: &Path) -> Option<Damage> {
         match self {
             Self::Append(_) => None,
@@ -185,7 +185,7 @@ impl<'a> Pages<'a> {
         Ok(self.held.insert(held))
     }
 
-    /// Decodes an append. Its frames were intact a moment ago, so what fails now is the disk.
+    /// Decodes an append. Its frames were just verified, so a failure here is a disk fault.
     pub(super) fn append(&mut self, frames: &Whole) -> Result<Append, Error> {
         let mut payload = Vec::new();
         for frame in frames {

@@ -16,7 +16,7 @@ pub struct GroupKey {
     pub partition: u64,
     /// Raised by a recovery that may have lost data.
     pub lineage: u64,
-    /// The replica, unique for ever.
+    /// The replica id, which is never reused.
     pub replica: u64,
 }
 
@@ -27,35 +27,35 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// One fact about one group.
+/// One change to one group's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// The group exists from here on.
+    /// Creates the group.
     Opened { group: GroupKey },
     /// Entries from index `first` on; everything the group had from there on is replaced.
     Entries {
         group: GroupKey,
         /// Index of the first entry; at most one more than the last that the group has.
         first: u64,
-        /// The entries; none just cuts the log off before `first`.
+        /// The entries. An empty list truncates the log before `first`.
         entries: Vec<Bytes>,
     },
     /// The group's small state (vote, commit, membership); replaces the one before.
     State {
         group: GroupKey,
-        /// Bytes that only the owner understands.
+        /// Opaque to storage.
         state: Bytes,
     },
-    /// Entries up to and including `upto` are not needed any more. Beyond the last entry it says
-    /// that a snapshot took the log's place: the next entry is `upto + 1`.
+    /// Entries up to and including `upto` are obsolete. An index beyond the last entry means that a snapshot replaced
+    /// the log; the next entry is then `upto + 1`.
     Compacted {
         group: GroupKey,
-        /// The last index that is gone.
+        /// The last compacted index.
         upto: u64,
     },
-    /// The group takes no more entries; what it has stays.
+    /// The group accepts no more entries, but keeps those that it has.
     Sealed { group: GroupKey },
-    /// The group and all that it had is gone.
+    /// Deletes the group and all its records.
     Destroyed { group: GroupKey },
 }
 
@@ -73,10 +73,10 @@ impl Record {
     }
 }
 
-/// What became of the WAL's end since a group's state was last written.
+/// Whether the WAL's tail was truncated since a group last wrote its state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Tail {
-    /// It is all there.
+    /// Nothing was truncated.
     #[default]
     Whole,
     /// The tail was truncated as a torn write. If it was in fact durable and then corrupted, records are
@@ -84,7 +84,7 @@ pub enum Tail {
     Cut,
 }
 
-/// A group's log as it was found.
+/// A group's recovered log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupLog {
     /// The newest state, if one was ever written.
@@ -97,7 +97,7 @@ pub struct GroupLog {
     pub entries: Vec<Bytes>,
     /// Whether the group takes no more entries.
     pub sealed: bool,
-    /// Whether records may be missing that no frame misses.
+    /// Whether records may have been lost undetectably in a truncated tail.
     pub tail: Tail,
 }
 
@@ -108,7 +108,7 @@ impl GroupLog {
     }
 }
 
-/// How the log of a quarantined group ended, where that was written after all that is lost.
+/// The end of a quarantined group's log, if it was written after the last gap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remains {
     /// Its newest state.
@@ -119,16 +119,16 @@ pub struct Remains {
     pub entry: Bytes,
 }
 
-/// Where the log is damaged, and what is known about it.
+/// The location and description of WAL corruption.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     /// The damaged segment.
     pub file: PathBuf,
-    /// Where in it the first bytes that cannot be trusted begin.
+    /// Offset of the first untrusted byte.
     pub offset: u64,
     /// Sequence number of the first frame that is lost.
     pub sequence: u64,
-    /// What was found, in words.
+    /// A description for the operator.
     pub why: String,
 }
 
@@ -147,7 +147,7 @@ pub struct TailReport {
     pub offset: u64,
     /// Sequence number of the last frame that was kept; 0 in a new log.
     pub sequence: u64,
-    /// Bytes of an unfinished write that were cut off.
+    /// Bytes truncated as a torn write.
     pub torn_bytes: u64,
 }
 
@@ -160,16 +160,16 @@ pub enum Roster {
     GroupsMayBeMissing,
 }
 
-/// All that opening the log found.
+/// The result of opening the WAL.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The groups that can go on.
+    /// The intact groups.
     pub groups: BTreeMap<GroupKey, GroupLog>,
     /// The groups that lost records, or cannot be proven not to have.
     pub quarantined: BTreeMap<GroupKey, Damage>,
-    /// What is known of some of those all the same.
+    /// The end of each quarantined group's log, where known.
     pub remains: BTreeMap<GroupKey, Remains>,
-    /// Those of them that have lost nothing that they still need, with their logs: see [`super::Wal::salvage`].
+    /// Quarantined groups that lost only obsolete records, with their logs: see [`super::Wal::salvage`].
     pub salvageable: BTreeMap<GroupKey, GroupLog>,
     /// Every damaged place, whether or not its groups are known.
     pub damage: Vec<Damage>,
@@ -177,7 +177,7 @@ pub struct Recovered {
     pub roster: Roster,
     /// The end of the log.
     pub tail: TailReport,
-    /// Whether the log was closed and nothing came after.
+    /// Whether the log ends with a clean shutdown.
     pub was_clean: bool,
 }
 
@@ -224,11 +224,11 @@ pub struct Usage {
     pub frames: u64,
     /// Appends accepted.
     pub appends: u64,
-    /// Segments given back for use.
+    /// Segments reclaimed.
     pub recycled: u64,
     /// Bytes carried forward out of recycled segments.
     pub carried_bytes: u64,
-    /// The oldest segment, while something that is needed of it cannot be read back: it and all later ones stay.
+    /// The oldest segment, while a live record in it is unreadable. Neither it nor later segments can be reclaimed.
     pub unreadable: Option<u64>,
     /// Segments in use now, the spare one not counted.
     pub segments: u64,

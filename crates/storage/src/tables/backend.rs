@@ -12,19 +12,19 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use platform::File;
 use platform::disk::is_device_error;
 
-/// One open file as redb wants it. Clones are the same file.
+/// An open file for redb. Clones share the file.
 #[derive(Clone)]
 pub(super) struct Backend {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
     pub(super) syncs: Arc<AtomicU64>,
-    /// It has a name under which nobody reads it after a crash, so the order of its writes does not matter.
+    /// The file has a temporary name that is never read after a crash, so write order does not matter.
     is_draft: Arc<AtomicBool>,
-    /// What was said of the first bad sector that a read has met.
+    /// The error from the first read that hit a bad sector.
     pub(super) bad_sector: Arc<OnceLock<String>>,
-    /// How often redb has been given up with the file open; held while it uses that.
+    /// Counts invalidations of the open file. Locked while redb uses the file.
     given_up: Arc<RwLock<u64>>,
-    /// The same when this one was made: it is over when they differ.
+    /// The count when this handle was created. The handle is invalid once they differ.
     made_at: u64,
 }
 
@@ -35,13 +35,13 @@ impl Backend {
         Self { path, file, syncs, is_draft, bad_sector, given_up: Arc::default(), made_at: 0 }
     }
 
-    /// Makes all durable that was written, and from now on each sync is one.
+    /// Syncs all writes, and stops ignoring sync requests.
     pub(super) fn finish_draft(&self) -> io::Result<()> {
         self.is_draft.store(false, Ordering::Release);
         redb::StorageBackend::sync_data(self)
     }
 
-    /// The file, for redb to open it once more.
+    /// A valid handle with which redb can reopen the file.
     pub(super) fn again(&self) -> Self {
         let made_at = *self.given_up.read().unwrap_or_else(PoisonError::into_inner);
         Self { made_at, ..self.clone() }
@@ -52,8 +52,8 @@ impl Backend {
         *self.given_up.write().unwrap_or_else(PoisonError::into_inner) += 1;
     }
 
-    /// Whether either end of the file can be read. If neither can, the disk is gone rather than the file damaged: a new
-    /// file would be no better there, and this one may be whole when the disk is back.
+    /// Whether either end of the file is readable. If neither is, the disk is unavailable rather than the file corrupt:
+    /// rebuilding would not help, and the file may be intact when the disk returns.
     fn answers(&self) -> bool {
         let reads = |at: u64| self.file.read_at(&mut [0], at).is_ok();
         reads(0) || self.file.len().is_ok_and(|len| reads(len.saturating_sub(1)))
@@ -103,7 +103,7 @@ impl redb::StorageBackend for Backend {
             return Ok(());
         }
         self.syncs.fetch_add(1, Ordering::Relaxed);
-        // Also for want of room: what a failed sync has left behind is unknown, and nobody may go on with it.
+        // Fatal even for a full disk, because the contents after a failed sync are unknown.
         self.file.sync_data().map_err(|error| io::Error::other(error.to_string()))
     }
 

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_later_write_counts_however_three_of_them_lie() {
+    fn last_write_wins_for_any_overlap_of_three_writes() {
         let places = [(0, 4), (4, 4), (2, 4), (4, 2), (4, 0), (9, 1), (3, LONG_BYTES)];
         let pairs = places.iter().flat_map(|first| places.map(|second| (*first, second)));
         for writes in pairs.flat_map(|(first, second)| places.map(|third| [first, second, third])) {

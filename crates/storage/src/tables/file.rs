@@ -31,19 +31,19 @@ const PANICKED: &str = "redb panicked while reading the file";
 
 /// One open table file. Reads may run while another thread stores.
 pub struct Tables {
-    /// `None` while the file rests: the next use reads again what redb keeps in memory of each file.
+    /// `None` while closed as idle; the next use reloads redb's in-memory state.
     pub(super) database: Mutex<Option<Arc<Database>>>,
-    /// Whether anybody has used it since [`Tables::rest`] was called last.
+    /// Whether the file was used since the last [`Tables::rest`].
     used: AtomicBool,
-    /// Whether something is in memory that a closed file would not have.
+    /// Whether there are buffered stores that closing the file would lose.
     pub(super) buffered: AtomicBool,
-    /// Held by a store, or a step of scrubbing, until it is known what became of it.
+    /// Held by a store or scrub step until its outcome is handled.
     storing: Mutex<()>,
     pub(super) backend: Backend,
     disk: Arc<dyn Disk>,
     pub(super) path: PathBuf,
     pub(super) options: Options,
-    /// What has ended them, and whether that was damage. Invariant: once set, nothing is read or written any more.
+    /// The fatal error, and whether it was corruption. Invariant: once set, nothing is read or written.
     poison: Mutex<Option<(String, bool)>>,
 }
 
@@ -53,10 +53,10 @@ impl fmt::Debug for Tables {
     }
 }
 
-/// What happened inside redb.
+/// A failure inside a redb operation.
 pub(super) enum TableError {
     Redb(redb::Error),
-    /// A checksum or an order of ours does not fit; the key, if one is known, and why.
+    /// A failed checksum or key order check, with the key if known and the reason.
     Corrupt(Option<Vec<u8>>, String),
 }
 
@@ -74,7 +74,7 @@ impl Tables {
         if !disk.exists(path).map_err(Error::io("look for", path))? {
             return create(&disk, path, options);
         }
-        // The process before may have ended between giving it this name and making that durable.
+        // The previous process may have died between the rename and the directory sync.
         directory::sync(&*disk, dir)?;
         let tables = open(disk, path.to_owned(), options, Mode::ReadWrite)?;
         let facts = tables.facts()?;
@@ -134,8 +134,8 @@ impl Tables {
         })
     }
 
-    /// Writes a batch as one transaction. `Full` changes nothing and may be tried again; after any
-    /// other error the tables are dead and must be opened again.
+    /// Writes a batch as one transaction. `Full` changes nothing and may be retried; any other error poisons the
+    /// tables, which must then be reopened.
     #[expect(clippy::needless_pass_by_value, reason = "the caller is done with a stored batch")]
     pub fn store(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
         let sizes = batch.writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
@@ -183,8 +183,8 @@ impl Tables {
         self.backend.syncs.load(Ordering::Relaxed)
     }
 
-    /// Gives back the memory of a file that nobody has used since this was called last. To be called now and then,
-    /// by a thread that may wait for the disk.
+    /// Frees the file's memory if it was unused since the last call. Call periodically, from a thread that may block on
+    /// I/O.
     pub fn rest(&self) -> Result<(), Error> {
         if self.used.swap(false, Ordering::Relaxed) || self.buffered.load(Ordering::Acquire) {
             return Ok(());
@@ -198,7 +198,7 @@ impl Tables {
             Some(Err(trouble)) => Err(TableError::Redb(trouble.into())),
         });
         match closed {
-            // It is as if the process had ended: the next use makes up for it.
+            // Equivalent to a crash: the next use recovers the file.
             Err(Error::Full { .. }) => Ok(()),
             closed => closed.inspect_err(|error| self.poison(error)),
         }
@@ -212,7 +212,7 @@ impl Tables {
         *open = None;
     }
 
-    /// After a failed read of rows that their owner has not asked for: a bad sector among them leaves it the others.
+    /// Recovers from a failed background read, so that a bad sector leaves the other rows usable.
     pub(super) fn go_on_after(&self, read: &Arc<Database>) {
         if self.backend.bad_sector.get().is_none() || self.was_given_up(read) {
             return;
@@ -230,7 +230,7 @@ impl Tables {
         open.as_ref().is_none_or(|open| !Arc::ptr_eq(open, read))
     }
 
-    /// The file as redb knows it.
+    /// The redb database, reopened if necessary.
     pub(super) fn database(&self) -> Result<Arc<Database>, TableError> {
         self.used.store(true, Ordering::Relaxed);
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
@@ -242,7 +242,7 @@ impl Tables {
         Ok(database)
     }
 
-    /// Reads what is there at one moment. The file does not rest before `work` has ended, however long that takes.
+    /// Runs `work` in a read transaction. The file stays open until it returns.
     fn read<T>(&self, work: impl Fn(&ReadTransaction) -> Result<T, TableError>) -> Result<T, Error> {
         loop {
             let mut read = None;
@@ -257,7 +257,7 @@ impl Tables {
         }
     }
 
-    /// Reads every row and reports what is damaged, missing or too many.
+    /// Reads every row and reports corrupt, missing or extra ones.
     pub fn scrub(&self) -> Result<ScrubReport, Error> {
         self.read(|transaction| {
             let rows = transaction.open_table(ROWS)?;
@@ -286,8 +286,8 @@ impl Tables {
         })
     }
 
-    /// Verifies about `bytes_max` of the rows from `from` on, and says from where to go on; `None`: that was the last.
-    /// Nobody needs these rows, so whatever is wrong with them does not end the tables.
+    /// Verifies about `bytes_max` of rows starting at `from`, and returns the key to resume at, or `None` at the end.
+    /// No request needs these rows, so corruption found here does not poison the tables.
     pub fn scrub_from(&self, from: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, Error> {
         let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
         let read = || -> Result<Option<Vec<u8>>, TableError> {
@@ -312,7 +312,7 @@ impl Tables {
         self.read(|transaction| read_table_meta(&transaction.open_table(FACTS)?))
     }
 
-    /// One transaction: rows and facts become visible, and durable, together or not at all.
+    /// Writes rows and metadata in one transaction, so that they become visible and durable atomically.
     fn write(&self, batch: &Batch, durability: Durability) -> Result<(), TableError> {
         let database = self.database()?;
         let mut transaction = database.begin_write()?;
@@ -333,13 +333,13 @@ impl Tables {
         Ok(transaction.commit()?)
     }
 
-    /// Refuses while there is little room: redb cannot go on after a write that failed, and has to be opened again.
+    /// Rejects a store early if space is low, because redb must be reopened after a failed write.
     pub(super) fn check_room(&self, row_bytes: usize) -> Result<(), Error> {
         // Doubled, because each changed page is copied, and so is the allocator's metadata.
         let bytes = len_u64(row_bytes).saturating_mul(2).saturating_add(self.options.free_bytes_min);
         let dir = self.path.parent().unwrap_or(Path::new(""));
         let free = self.disk.free_bytes(dir).map_err(Error::io("query free space of", dir))?;
-        // What the file has free is asked last: that is not for every store.
+        // Check free pages inside the file last, so that most stores skip it.
         let fits = free >= bytes
             || free >= self.options.free_bytes_min && free.saturating_add(self.free_inside()?) >= bytes;
         if fits { Ok(()) } else { Err(Error::Full { path: self.path.clone(), bytes }) }
@@ -370,7 +370,7 @@ impl Tables {
 
     fn error(&self, trouble: TableError) -> Error {
         match (trouble, self.backend.bad_sector.get()) {
-            // redb tells only the first who meets it why it has stopped, and the replica may halt for the second.
+            // redb reports the cause only to the first caller, but the replica may halt on a later caller's error.
             (TableError::Redb(redb::Error::PreviousIo), Some(why)) => {
                 error(&self.path, TableError::Corrupt(None, format!("detected earlier: {why}")))
             }
@@ -379,7 +379,7 @@ impl Tables {
     }
 }
 
-/// The same for a file, its draft, its copy and what is put aside of it.
+/// The name stem shared by a table file and its draft, snapshot and `*.damaged` files.
 fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().chars().take_while(|it| *it != '.').collect()
 }
@@ -403,12 +403,12 @@ fn error(path: &Path, trouble: TableError) -> Error {
             _other => Error::io("use", path)(source),
         },
         TableError::Redb(redb::Error::PreviousIo) => Error::Poisoned { why: format!("{}", path.display()) },
-        // Open-ended by nature: redb's errors are not ours, and what remains are contradictions.
+        // redb's error enum is foreign; the remaining variants indicate inconsistent data.
         TableError::Redb(other) => Error::CorruptTable { file, key: None, why: other.to_string() },
     }
 }
 
-/// Makes the file under another name first, so that a crash leaves no half-made table behind.
+/// Creates the file under a temporary name, so that a crash leaves no partial table.
 fn create(disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Tables, Error> {
     let unfinished = path.with_extension("new");
     if disk.exists(&unfinished).map_err(Error::io("look for", &unfinished))? {
@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_come_back_after_a_checkpoint() {
+    fn rows_persist_after_a_checkpoint() {
         let disk = SimDisk::new(1);
         let path = Path::new("/data/t.redb");
         let tables = Tables::open(Arc::new(disk.clone()), path, Options::default()).unwrap();

@@ -24,7 +24,7 @@ pub struct Options {
     pub verify_bytes_max: u64,
     /// A store is refused as `Full` where it would leave less than this free.
     pub free_bytes_min: u64,
-    /// A smaller file stays as it is, however little is in it.
+    /// Files below this size are never shrunk.
     pub shrink_bytes_min: u64,
 }
 
@@ -39,18 +39,18 @@ impl Default for Options {
     }
 }
 
-/// How far the rows in the table have come in the group's log.
+/// The log position that the rows reflect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
     /// Index of the newest entry whose writes are in the table.
     pub index: u64,
     /// The `term` of its log position.
     pub term: u64,
-    /// Bytes that only the owner understands.
+    /// Opaque to storage.
     pub meta: Bytes,
 }
 
-/// What one store writes, all or nothing.
+/// The writes of one atomic store.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {
     /// Key and new value; no value removes the key. Key order is fastest and takes the least space.

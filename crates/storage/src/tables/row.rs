@@ -9,12 +9,12 @@ use prost::Message as _;
 use super::Applied;
 use crate::checksum::crc32c;
 
-/// Key of the one row in the table of facts.
+/// Key of the only row in the metadata table.
 pub(super) const FACTS_KEY: &[u8] = b"facts";
 /// The format that this program writes.
 pub(super) const FORMAT: u32 = 1;
 
-/// What a table knows about itself. Field numbers are for ever.
+/// A table's metadata. Field numbers are never reused.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct TableMeta {
     /// Version of this format.
@@ -32,10 +32,10 @@ pub(super) struct TableMeta {
     /// Sum of the checksums of all rows: a row that vanished or came back shows here.
     #[prost(uint64, tag = "6")]
     pub(super) digest: u64,
-    /// Bytes of all rows, keys included. Older programs do not know it, and leave it out when they write.
+    /// Total size of keys and values. Older versions drop this field when they write.
     #[prost(uint64, optional, tag = "7")]
     pub(super) bytes: Option<u64>,
-    /// What its file was called when it was written last, up to the first dot; empty where an older program wrote it.
+    /// The file's name at the last write, up to the first dot; empty if an older version wrote it.
     #[prost(string, tag = "8")]
     pub(super) name: String,
 }
@@ -56,7 +56,7 @@ impl TableMeta {
         Self::decode(bytes).map_err(|error| error.to_string())
     }
 
-    /// A row of so many bytes took the place of one with so many; 0 where there was or is none.
+    /// Accounts for a row's size changing from `before` to `now`; 0 means absent.
     pub(super) fn weigh(&mut self, before: usize, now: usize) {
         let bytes = |len: usize| u64::try_from(len).unwrap_or(u64::MAX);
         self.bytes = match self.rows {
@@ -65,13 +65,13 @@ impl TableMeta {
         };
     }
 
-    /// Counts a row in.
+    /// Adds a row to the count and digest.
     pub(super) fn add(&mut self, checksum: u32) {
         self.rows = self.rows.wrapping_add(1);
         self.digest = self.digest.wrapping_add(u64::from(checksum));
     }
 
-    /// Counts a row out.
+    /// Removes a row from the count and digest.
     pub(super) fn subtract(&mut self, checksum: u32) {
         self.rows = self.rows.wrapping_sub(1);
         self.digest = self.digest.wrapping_sub(u64::from(checksum));
@@ -83,7 +83,7 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c(&[&key_len, key, value])
 }
 
-/// Puts the stored form of a value in `stored`, whatever was there, and returns its checksum.
+/// Overwrites `stored` with the value's stored form, and returns its checksum.
 pub(super) fn wrap(key: &[u8], value: &[u8], stored: &mut Vec<u8>) -> u32 {
     let checksum = checksum(key, value);
     stored.clear();
@@ -92,7 +92,7 @@ pub(super) fn wrap(key: &[u8], value: &[u8], stored: &mut Vec<u8>) -> u32 {
     checksum
 }
 
-/// The checksum that a stored value carries, and the value, if they fit.
+/// Verifies a stored value, and returns its checksum and data.
 pub(super) fn unwrap<'a>(key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), String> {
     let Some((head, value)) = stored.split_first_chunk::<4>() else {
         return Err(format!("a value of {} bytes is shorter than its checksum", stored.len()));

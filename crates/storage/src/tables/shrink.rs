@@ -10,10 +10,9 @@ use redb::{Database, ReadableDatabase as _};
 use super::file::{FACTS, TableError, Tables, read_table_meta};
 use crate::error::Error;
 
-/// What a row is taken for where the file does not say how long its rows are: the longest that is usual.
+/// The row size assumed if the file does not record its total: the largest common size.
 const ROW_BYTES: u64 = 64 << 10;
-/// A file is made smaller when its rows have less than this part of it. With what is around them and between them
-/// they take up to twice their bytes.
+/// A file is shrunk when its rows fill less than `1 / PART` of it. With overhead, rows take up to twice their size.
 const PART: u64 = 4;
 
 impl Tables {
@@ -21,7 +20,7 @@ impl Tables {
     /// remaining rows are moved.
     pub fn shrink(&self) -> Result<(), Error> {
         let len = self.len()?;
-        // What is only in memory would be lost with a compaction that finds no room.
+        // Buffered stores would be lost if the compaction ran out of space.
         if len < self.options.shrink_bytes_min || self.buffered.load(Ordering::Acquire) {
             return Ok(());
         }

@@ -1,14 +1,12 @@
-//! Where a WAL is easiest to hurt: its last append, while nothing vouches for it.
-//!
-//! Not here: hurting it; the caller has the disk that can.
+//! Locates the WAL's most vulnerable data: the last append, until a durability marker covers it.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use platform::Disk;
 
-/// The segment and the place in it of the newest append, if damage to it would pass for an
-/// unfinished write. For a log that nobody has open.
+/// The segment and byte range of the newest append, if corrupting it would look like a torn write. The log must be
+/// closed.
 pub fn unvouched(disk: &dyn Disk, dir: &Path) -> Option<(PathBuf, Range<usize>)> {
     crate::log::unvouched(disk, dir).ok().flatten()
 }

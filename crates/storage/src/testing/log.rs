@@ -1,7 +1,6 @@
-//! What every disk must let the WAL do.
+//! WAL contract tests for every disk implementation, without crashes.
 //!
-//! Not here: crashes. Each check is a sentence, opens a log of its own below `dir`, and panics
-//! with the sentence when broken.
+//! Each check opens its own log below `dir` and panics on failure.
 
 use std::path::Path;
 use std::sync::Arc;

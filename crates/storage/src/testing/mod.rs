@@ -1,10 +1,10 @@
-//! The contract of the WAL and the tables as suites, for every disk they must run on.
+//! Contract suites for the WAL and the tables, run on every disk implementation.
 //!
-//! - [`model`]: what the groups of a log must look like, by plain rules.
-//! - [`corruption`]: where damage is hardest to tell from an unfinished write.
+//! - [`model`]: a reference model of a log's groups.
+//! - [`corruption`]: finds where corruption would look like a torn write.
 //! - [`log`]: the suite for the WAL. [`tables`]: the suite for tables.
 //!
-//! Not here: accidents, which only a simulated disk can have; they are tested beside the code.
+//! Fault injection needs the simulated disk and has separate tests.
 
 pub mod corruption;
 pub mod log;

@@ -1,7 +1,7 @@
-//! A WAL by plain rules: what replaying records gives, without segments, frames or checksums.
+//! A reference model of WAL replay, without segments, frames or checksums.
 //!
-//! Not here: durability. Whoever compares keeps one model of what was promised and one of what was
-//! attempted, and expects to find either or anything whole in between.
+//! It does not model durability. Tests keep one model of acknowledged and one of attempted appends, and accept either
+//! or any append boundary in between.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// What was found, without the word on whether a tail was cut off.
+    /// A model of recovered groups, ignoring whether their tails were truncated.
     pub fn of(mut groups: BTreeMap<GroupKey, GroupLog>) -> Self {
         groups.values_mut().for_each(|group| group.tail = Tail::Whole);
         Self { groups }
@@ -64,7 +64,7 @@ pub fn group(number: u64) -> GroupKey {
     GroupKey { partition: number, lineage: 1, replica: number * 10 + 1 }
 }
 
-/// Records that grow a log: opens, votes, appends, replaces and compacts, on a seed.
+/// A seeded generator of records that open groups, vote, append, overwrite and compact.
 #[derive(Debug)]
 pub struct Workload {
     random: platform::fault::SimEntropy,
@@ -88,7 +88,7 @@ impl Workload {
     }
 
     fn next_records(&mut self) -> Vec<Record> {
-        // The last group idles: it votes once and is then only carried along.
+        // The last group is idle: it votes once and is then only carried forward.
         let number = self.random.below(self.groups);
         let group = group(number);
         let idle = number + 1 == self.groups;

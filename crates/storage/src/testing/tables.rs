@@ -1,6 +1,4 @@
-//! What every disk must let a table file do.
-//!
-//! Not here: crashes and rot. Each check is a sentence and panics with it when broken.
+//! Table contract tests for every disk implementation, without crashes or corruption. Each check panics on failure.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,12 +18,12 @@ pub fn suite(disk: &Arc<dyn Disk>, dir: &Path) {
     what_rests_is_there_when_it_is_wanted(disk, &dir.join("rest.redb"));
 }
 
-/// Opens a table file with usual settings.
+/// Opens a table file with default options.
 pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> Tables {
     Tables::open(Arc::clone(disk), path, Options::default()).expect("the table opens")
 }
 
-/// A batch that sets `rows` and says index `index`.
+/// A batch that writes `rows` at log index `index`.
 pub fn batch(index: u64, rows: &[(&str, Option<&str>)]) -> Batch {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let writes = rows.iter().map(|(key, value)| (bytes(key), value.map(bytes))).collect();

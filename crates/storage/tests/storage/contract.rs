@@ -1,6 +1,4 @@
-//! The contract suites on a real and on a simulated disk.
-//!
-//! Not here: the suites themselves (`storage::testing`).
+//! Runs the `storage::testing` contract suites on a real and a simulated disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,27 +17,27 @@ fn scratch(name: &str) -> PathBuf {
 }
 
 #[test]
-fn the_node_log_keeps_its_contract_on_a_real_disk() {
+fn wal_passes_its_contract_on_a_real_disk() {
     let dir = scratch("log");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     storage::testing::log::suite(&disk, &dir);
 }
 
 #[test]
-fn the_node_log_keeps_its_contract_on_a_simulated_disk() {
+fn wal_passes_its_contract_on_a_simulated_disk() {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     storage::testing::log::suite(&disk, Path::new("/data"));
 }
 
 #[test]
-fn tables_keep_their_contract_on_a_real_disk() {
+fn tables_pass_their_contract_on_a_real_disk() {
     let dir = scratch("tables");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     storage::testing::tables::suite(&disk, &dir);
 }
 
 #[test]
-fn tables_keep_their_contract_on_a_simulated_disk() {
+fn tables_pass_their_contract_on_a_simulated_disk() {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     storage::testing::tables::suite(&disk, Path::new("/data"));
 }

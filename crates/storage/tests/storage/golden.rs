@@ -1,8 +1,7 @@
-//! Golden files: what version 1 wrote must be readable for ever, and what is written as version 1
-//! must stay what it is.
+//! Golden files: version 1 must stay readable, and its encoding must not change.
 //!
-//! Not here: a way to change the files. One that is missing is written and the test fails once;
-//! `tests/formats/README.md` says when that is right.
+//! The files are never updated. A missing one is written and the test fails once; `tests/formats/README.md` explains
+//! when that is appropriate.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,7 +41,7 @@ fn put(disk: &SimDisk, path: &Path, bytes: &[u8]) {
     disk.open(path, Mode::CreateNew).unwrap().write_at(bytes, 0).unwrap();
 }
 
-/// One of each kind of record, one append over several frames, and a note.
+/// One record of each kind, a multi-frame append and a durability marker.
 fn records() -> Vec<Vec<Record>> {
     let (first, second) = (group(1), group(2));
     let entries = |group, first, texts: &[&'static str]| Record::Entries {
@@ -66,7 +65,7 @@ fn records() -> Vec<Vec<Record>> {
 }
 
 #[test]
-fn version_1_of_the_node_log_is_read_and_written_as_ever() {
+fn wal_version_1_matches_its_golden_file() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
     let open = |disk: &SimDisk| Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let (mut log, _) = open(&disk);
@@ -92,7 +91,7 @@ fn version_1_of_the_node_log_is_read_and_written_as_ever() {
 }
 
 #[test]
-fn version_1_of_a_cut_is_read_and_written_as_ever() {
+fn truncation_record_version_1_matches_its_golden_file() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
     let open = |disk: &SimDisk| Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let (segment, format) = (dir.join("00000000000000000001.log"), dir.join("format"));
@@ -115,7 +114,7 @@ fn version_1_of_a_cut_is_read_and_written_as_ever() {
 }
 
 #[test]
-fn version_1_of_the_append_after_a_cut_is_read_and_written_as_ever() {
+fn append_after_truncation_version_1_matches_its_golden_file() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/log"));
     let open = || Wal::open(Arc::new(disk.clone()), dir, Options::small()).unwrap();
     let segment = dir.join("00000000000000000001.log");
@@ -133,14 +132,14 @@ fn version_1_of_the_append_after_a_cut_is_read_and_written_as_ever() {
     let written = disk.contents(&segment).unwrap();
     let bytes = read("log-cut-repeated.bin", written.len(), &written);
     assert!(bytes == written, "what is written as version 1 has changed");
-    // Without the append that recorded the cut, only the next one tells of it.
+    // With the truncation record corrupted, only the next append reports the truncation.
     assert!(disk.flip_bit(&segment, found.tail.offset + 60, 0));
     let (_log, found) = open();
     assert!(found.groups[&group(1)].tail == Tail::Cut, "{found:?}");
 }
 
 #[test]
-fn version_1_of_a_table_is_read_as_ever() {
+fn table_version_1_golden_file_is_readable() {
     let path = Path::new("/tables/1.redb");
     let open =
         |disk: &SimDisk| Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());
@@ -160,7 +159,7 @@ fn version_1_of_a_table_is_read_as_ever() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_tables_version_is_damage() {
+fn bit_flip_in_the_table_version_is_reported_as_corruption() {
     let (disk, path) = (SimDisk::new(3), Path::new("/tables/1.redb"));
     let open = || Tables::open(Arc::new(disk.clone()), path, storage::tables::Options::default());
     drop(open().unwrap());

@@ -1,7 +1,7 @@
-//! A WAL that crashes: at every I/O of a workload, by power cut and by killed process.
+//! Crashes the WAL at every I/O of a workload, by power cut and by killing the process.
 //!
-//! The rule checked: what was synced is there, what was not is there as a whole prefix or not at
-//! all, and nothing is quarantined, because a crash is no corruption.
+//! Synced appends must survive, unsynced ones may survive only as a prefix of complete appends, and no group may be
+//! quarantined.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use storage::testing::model::{Model, Workload};
 
 const DIR: &str = "/data/log";
 
-/// As a server keeps its log, whose first ordinal nobody can guess.
+/// Uses an unguessable first ordinal, as the server does.
 fn options() -> Options {
     Options { first_ordinal: 0x1234_5678_9abc, ..Options::small() }
 }
 
-/// What was promised, and all states that an unsynced suffix may have left.
+/// The synced state, and every state that an unsynced suffix may leave.
 struct Expectation {
     possible: Vec<Model>,
 }
@@ -55,7 +55,7 @@ fn run(disk: &SimDisk, workload: &mut Workload, batches: usize) -> Expectation {
     Expectation { possible }
 }
 
-/// Reopens after a restart and takes what is found as the truth of the next life.
+/// Reopens and checks the log, and returns its contents as the baseline for the next run.
 fn verify(disk: &SimDisk, expected: &Expectation, label: &str) -> Model {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let (log, found) = match Wal::open(shared, Path::new(DIR), options()) {
@@ -86,7 +86,7 @@ fn crash_at_every_io(seed: u64, groups: u64, entry_bytes_max: u64, batches: usiz
             let expected = run(&disk, &mut Workload::new(seed, groups, entry_bytes_max), batches);
             disk.restart(how);
             let found = verify(&disk, &expected, &label);
-            // What was found once is durable: a second power cut takes nothing away.
+            // Recovered data is durable, so a second power cut loses nothing.
             disk.restart(Restart::PowerCut);
             let again = verify(&disk, &Expectation { possible: vec![found.clone()] }, &label);
             assert_eq!(again, found, "{label}");
@@ -117,11 +117,11 @@ pub(crate) fn a_crash_at_any_io_of_many_seeds_keeps_what_was_synced() {
 }
 
 #[test]
-fn a_note_that_was_not_synced_is_durable_once_the_log_is_closed() {
+fn closing_the_log_syncs_a_pending_durability_marker() {
     for seed in 0..30 {
         let disk = SimDisk::new(seed);
         let mut workload = Workload::new(seed, 2, 60);
-        // Seven batches: the note is the last thing before closing.
+        // With seven batches, the marker is the last write before closing.
         let expected = run(&disk, &mut workload, 7);
         disk.restart(Restart::PowerCut);
         verify(&disk, &expected, &format!("seed {seed}"));

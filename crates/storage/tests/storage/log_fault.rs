@@ -1,6 +1,4 @@
-//! A WAL whose disk refuses: failing syncs and writes, no room, stale frames, wrong readings.
-//!
-//! Not here: crashes (`log_crash`) and rot (`log_rot`).
+//! The WAL under disk faults: failed syncs and writes, a full disk, stale frames and misreads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +25,7 @@ fn vote(text: &'static str) -> Record {
 }
 
 #[test]
-pub(crate) fn a_failed_sync_poisons_the_log_for_good() {
+pub(crate) fn failed_sync_poisons_the_log_permanently() {
     let disk = SimDisk::new(1);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }, vote("durable")]).unwrap();
@@ -44,7 +42,7 @@ pub(crate) fn a_failed_sync_poisons_the_log_for_good() {
 }
 
 #[test]
-fn what_is_found_after_a_failed_sync_is_durable_before_it_is_handed_out() {
+fn data_recovered_after_a_failed_sync_is_durable_before_it_is_returned() {
     for seed in 0..50 {
         let disk = SimDisk::new(seed);
         let (mut log, _) = open(&disk).unwrap();
@@ -81,7 +79,7 @@ fn a_failed_write_poisons_the_log_and_loses_nothing_synced() {
 }
 
 #[test]
-fn a_full_disk_refuses_entries_keeps_votes_and_recovers_when_there_is_room() {
+fn full_disk_rejects_entries_accepts_votes_and_recovers_when_space_is_freed() {
     let disk = SimDisk::new(3);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }]).unwrap();
@@ -109,7 +107,7 @@ fn a_full_disk_refuses_entries_keeps_votes_and_recovers_when_there_is_room() {
 }
 
 #[test]
-fn compacting_on_a_full_disk_makes_room_in_the_log() {
+fn compaction_on_a_full_disk_frees_log_space() {
     let disk = SimDisk::new(4);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }]).unwrap();
@@ -127,7 +125,7 @@ fn compacting_on_a_full_disk_makes_room_in_the_log() {
 }
 
 #[test]
-fn a_log_that_has_filled_its_disk_goes_on_once_it_may_let_go() {
+fn log_that_filled_its_disk_resumes_after_compaction() {
     let disk = SimDisk::new(4);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }]).unwrap();
@@ -193,7 +191,7 @@ pub(crate) fn stale_frames_of_a_recycled_segment_are_never_replayed() {
 }
 
 #[test]
-fn a_disk_that_misreads_once_costs_nothing_for_ever() {
+fn transient_misread_causes_no_permanent_loss() {
     let disk = SimDisk::new(8);
     let mut workload = Workload::new(8, 3, 100);
     let (mut log, _) = open(&disk).unwrap();
@@ -240,7 +238,7 @@ fn an_append_and_its_sync_are_one_write_and_one_sync() {
 }
 
 #[test]
-fn a_full_disk_carries_forward_more_than_is_cheap() {
+fn full_disk_triggers_expensive_recycling() {
     let (disk, busy) = (SimDisk::new(4), group(2));
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }, entry(1, 6000), Record::Opened { group: busy }])
@@ -255,7 +253,7 @@ fn a_full_disk_carries_forward_more_than_is_cheap() {
 }
 
 #[test]
-fn an_append_larger_than_a_segment_gets_the_room_of_dead_ones() {
+fn append_larger_than_a_segment_reclaims_obsolete_segments() {
     let disk = SimDisk::new(4);
     let (mut log, _) = open(&disk).unwrap();
     log.append(&[Record::Opened { group: group(1) }]).unwrap();

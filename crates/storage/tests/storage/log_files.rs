@@ -1,6 +1,4 @@
-//! A WAL whose files somebody has moved or copied in part.
-//!
-//! Not here: bits that flip (`log_rot`).
+//! A WAL whose files were moved or partly copied.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +15,7 @@ fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
     Wal::open(Arc::new(disk.clone()), Path::new(DIR), Options::small())
 }
 
-/// A log that was not closed after so many synced appends, and its segments in order.
+/// A log left unclosed after this many synced appends, and its segments in order.
 fn killed_after(appends: usize) -> (SimDisk, Vec<PathBuf>) {
     let (disk, mut workload) = (SimDisk::new(6), Workload::new(12, 3, 900));
     let (mut log, _) = open(&disk).unwrap();
@@ -37,7 +35,7 @@ fn segments(disk: &SimDisk) -> Vec<PathBuf> {
 }
 
 #[test]
-fn segments_before_a_gap_stay_while_anything_is_damaged() {
+fn segments_before_a_gap_are_retained_while_the_log_is_corrupt() {
     let (disk, segments) = killed_after(50);
     disk.remove(&segments[1]).unwrap();
     let mut opened = 0;
@@ -51,7 +49,7 @@ fn segments_before_a_gap_stay_while_anything_is_damaged() {
 }
 
 #[test]
-fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
+fn truncated_newest_segment_is_rejected_at_any_length() {
     let (disk, segments) = killed_after(20);
     let newest = segments.last().unwrap();
     for offset in (0..Options::small().segment_bytes).step_by(56) {
@@ -64,7 +62,7 @@ fn a_newest_segment_that_was_cut_short_is_refused_wherever_it_ends() {
 }
 
 #[test]
-pub(crate) fn nothing_counts_as_synced_in_a_segment_that_was_moved_away() {
+pub(crate) fn sync_fails_if_the_segment_was_moved() {
     // Over several segments: all but the first were opened under another name.
     for appends in 1..50 {
         let (disk, mut workload) = (SimDisk::new(6), Workload::new(12, 3, 900));

@@ -1,7 +1,7 @@
-//! A WAL that rots: one flipped bit at every byte, in every place that matters.
+//! WAL corruption: flips a bit at every relevant byte.
 //!
-//! The rule checked: a group is either handed out as it was, or named as quarantined; and a flip in
-//! an append costs no group that the append did not touch.
+//! Each group must be recovered unchanged or reported as quarantined. Corruption of an append must not affect groups
+//! that the append did not touch.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,13 +24,13 @@ fn segment(ordinal: u64) -> PathBuf {
     Path::new(DIR).join(format!("{ordinal:020}.log"))
 }
 
-/// Where an append lies in the first segment, and whom it touched.
+/// An append's end in the first segment, and the groups that it touched.
 struct Placed {
     end: u64,
     touched: BTreeSet<GroupKey>,
 }
 
-/// How the log was left.
+/// The last operation on the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Left {
     Synced,
@@ -64,7 +64,7 @@ fn small_log(left: Left) -> (SimDisk, Model, Vec<Placed>) {
     (disk, workload.model, placed)
 }
 
-/// Every group is as it was or quarantined; returns those that are quarantined.
+/// Checks that every group is unchanged or quarantined, and returns the quarantined ones.
 fn check(model: &Model, opened: &Recovered, label: &str) -> BTreeSet<GroupKey> {
     for (key, log) in &model.groups {
         match opened.groups.get(key) {
@@ -102,15 +102,15 @@ fn flip_every_byte(left: Left) {
             let label = format!("{left:?}, append {number}, byte {offset}");
             let (_log, found) = open(&disk).unwrap();
             if left == Left::Synced && number + 1 == placed.len() {
-                // Nobody had the time to vouch for the last append: the one ambiguous case. It is
-                // taken for an unfinished write, and everybody is told that it may have been none.
+                // The only ambiguous case: no marker covers the last append. It is treated as a torn write, and every
+                // group is told that it may have been durable.
                 assert!(found.damage.is_empty(), "{label}: taken for an unfinished write");
                 let told = found.groups.values().all(|group| group.tail == Tail::Cut);
                 assert!(told || found.groups == model.groups, "{label}: {found:?}");
                 continue;
             }
             let quarantined = check(&model, &found, &label);
-            // The bytes between a frame and the next belong to nobody.
+            // The padding between frames belongs to no group.
             assert!(quarantined.is_subset(&append.touched), "{label}: {quarantined:?} is too much");
             assert!(found.damage.len() <= 1, "{label}: one flip, one damage");
             if let Some(damage) = found.damage.first() {
@@ -124,16 +124,16 @@ fn flip_every_byte(left: Left) {
 }
 
 #[test]
-fn a_flip_in_a_synced_log_is_never_silent_before_the_last_append() {
+fn bit_flip_before_the_last_append_of_a_synced_log_is_detected() {
     flip_every_byte(Left::Synced);
 }
 
 #[test]
-pub(crate) fn a_flip_in_an_idle_log_is_never_silent() {
+pub(crate) fn bit_flip_in_an_idle_log_is_detected() {
     flip_every_byte(Left::Noted);
 }
 
-/// What is found after a power cut and a flip in the last append of a log that was left so.
+/// Recovers a log after `left`, a power cut and a bit flip in the last append.
 fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
     let disk = SimDisk::new(seed);
     let (mut log, _) = open(&disk).unwrap();
@@ -142,7 +142,7 @@ fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
     log.sync().unwrap();
     let before = log.usage().bytes;
     log.vouch().unwrap();
-    // The note stands apart from what it vouches for, and the next append right behind it.
+    // The marker starts a new page, and the next append directly follows it.
     let append = 4096 + log.usage().bytes - before;
     log.append(&[Record::State { group, state: Bytes::from_static(b"vote") }]).unwrap();
     left(&mut log);
@@ -153,7 +153,7 @@ fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
 }
 
 #[test]
-pub(crate) fn a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_write() {
+pub(crate) fn corruption_covered_by_a_marker_is_not_mistaken_for_a_torn_write() {
     for seed in 0..20 {
         let found = rots_after(seed, |log| log.vouch().unwrap());
         assert_eq!(found.quarantined.keys().collect::<Vec<_>>(), [&group(1)]);
@@ -163,7 +163,7 @@ pub(crate) fn a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_writ
 }
 
 #[test]
-pub(crate) fn a_cut_is_known_until_the_group_writes_its_state_again() {
+pub(crate) fn truncation_is_reported_until_the_group_rewrites_its_state() {
     let (disk, model, placed) = small_log(Left::Synced);
     assert!(disk.flip_bit(&segment(1), placed.last().unwrap().end - 9, 1));
     let (first, second) = (*model.groups.keys().next().unwrap(), *model.groups.keys().nth(1).unwrap());
@@ -172,7 +172,7 @@ pub(crate) fn a_cut_is_known_until_the_group_writes_its_state_again() {
         let (mut log, found) = open(&disk).unwrap();
         assert!(cut(&found, &first) && cut(&found, &second), "life {life}: {found:?}");
         let last = found.groups[&second].last();
-        // Enough to let the segment go in which it was said first.
+        // Enough to recycle the segment that first recorded the truncation.
         for at in 1..60 {
             let entries = vec![Bytes::from(vec![7; 900])];
             log.append(&[Record::Entries { group: second, first: last + at, entries }]).unwrap();
@@ -189,7 +189,7 @@ pub(crate) fn a_cut_is_known_until_the_group_writes_its_state_again() {
 }
 
 #[test]
-fn a_cut_is_known_although_the_append_that_recorded_it_rots() {
+fn truncation_is_reported_even_if_its_record_is_corrupt() {
     let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
     let (mut log, _) = open(&disk).unwrap();
     let vote = |group| Record::State { group, state: long("vote") };
@@ -207,7 +207,7 @@ fn a_cut_is_known_although_the_append_that_recorded_it_rots() {
 }
 
 #[test]
-fn a_cut_is_never_forgotten_by_a_crash_while_opening() {
+fn truncation_is_reported_after_a_crash_during_opening() {
     let (disk, model, placed) = small_log(Left::Synced);
     assert!(disk.flip_bit(&segment(1), placed.last().unwrap().end - 9, 1));
     for (io, how) in (0..12).flat_map(|io| [(io, Restart::PowerCut), (io, Restart::ProcessKilled)]) {
@@ -224,14 +224,14 @@ fn a_cut_is_never_forgotten_by_a_crash_while_opening() {
 }
 
 #[test]
-fn a_flip_in_the_last_append_of_an_idle_log_is_never_silent_at_a_segments_end() {
+fn bit_flip_in_an_idle_logs_last_append_is_detected_at_a_segment_end() {
     let disk = SimDisk::new(5);
     let (mut log, _) = open(&disk).unwrap();
     let group = group(1);
     log.append(&[Record::Opened { group }]).unwrap();
     log.sync().unwrap();
     let start = log.usage().bytes;
-    // What is left of the segment is too little for a note that stands apart.
+    // Leave too little of the segment for a marker on its own page.
     let entry = Bytes::from(vec![7; (16 << 10) - usize::try_from(start).unwrap() - 2_000]);
     log.append(&[Record::Entries { group, first: 1, entries: vec![entry] }]).unwrap();
     log.sync().unwrap();
@@ -249,7 +249,7 @@ fn a_flip_in_the_last_append_of_an_idle_log_is_never_silent_at_a_segments_end() 
 }
 
 #[test]
-fn a_flip_behind_the_end_of_the_log_is_harmless() {
+fn bit_flip_past_the_end_of_the_log_is_harmless() {
     let (disk, model, placed) = small_log(Left::Closed);
     let end = placed.last().unwrap().end;
     for offset in (end..16 << 10).step_by(61) {
@@ -261,7 +261,7 @@ fn a_flip_behind_the_end_of_the_log_is_harmless() {
 }
 
 #[test]
-fn a_flip_in_the_last_append_of_a_closed_log_is_never_silent() {
+fn bit_flip_in_the_last_append_of_a_closed_log_is_detected() {
     let (disk, model, placed) = small_log(Left::Closed);
     let start = placed[placed.len() - 2].end;
     for offset in start..placed.last().unwrap().end {
@@ -274,7 +274,7 @@ fn a_flip_in_the_last_append_of_a_closed_log_is_never_silent() {
 }
 
 #[test]
-fn a_flip_in_the_closing_record_or_the_format_is_harmless_or_refused() {
+fn bit_flip_in_the_closing_record_or_format_file_is_harmless_or_rejected() {
     let (disk, model, _) = small_log(Left::Closed);
     for name in ["closed", "format"] {
         let path = Path::new(DIR).join(name);
@@ -290,7 +290,7 @@ fn a_flip_in_the_closing_record_or_the_format_is_harmless_or_refused() {
 }
 
 #[test]
-fn a_flip_anywhere_in_a_log_of_many_segments_is_never_silent() {
+fn bit_flip_anywhere_in_a_multi_segment_log_causes_no_silent_loss() {
     let disk = SimDisk::new(6);
     let mut workload = Workload::new(11, 4, 900);
     let (mut log, _) = open(&disk).unwrap();
@@ -315,7 +315,7 @@ fn a_flip_anywhere_in_a_log_of_many_segments_is_never_silent() {
 }
 
 #[test]
-fn a_zeroed_page_is_never_silent() {
+fn zeroed_page_causes_no_silent_loss() {
     let (disk, model, _) = small_log(Left::Noted);
     let bytes = disk.contents(&segment(1)).unwrap();
     for page in 0..bytes.len() / 512 {
@@ -330,7 +330,7 @@ fn a_zeroed_page_is_never_silent() {
 }
 
 #[test]
-fn damage_stays_known_and_the_other_groups_go_on() {
+fn quarantine_persists_while_other_groups_continue() {
     let (disk, model, placed) = small_log(Left::Noted);
     let victim = placed.iter().position(|append| append.touched.len() == 1).unwrap();
     assert!(disk.flip_bit(&segment(1), placed[victim].end - 60, 0));
@@ -360,7 +360,7 @@ fn damage_stays_known_and_the_other_groups_go_on() {
 }
 
 #[test]
-fn a_damaged_group_says_how_it_ended_and_may_begin_anew() {
+fn quarantined_group_reports_its_log_end_and_can_be_recreated() {
     let (disk, group) = (SimDisk::new(7), group(1));
     let (mut log, _) = open(&disk).unwrap();
     let text = |number: u64| Bytes::from(format!("what was written as number {number}"));
@@ -389,7 +389,7 @@ fn a_damaged_group_says_how_it_ended_and_may_begin_anew() {
 }
 
 #[test]
-fn a_missing_segment_is_refused_by_name() {
+fn missing_segment_is_named_in_the_error() {
     let disk = SimDisk::new(6);
     let mut workload = Workload::new(12, 3, 900);
     let (mut log, _) = open(&disk).unwrap();
@@ -413,7 +413,7 @@ fn a_missing_segment_is_refused_by_name() {
 }
 
 #[test]
-fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
+fn loss_of_a_groups_only_append_is_reported() {
     let disk = SimDisk::new(7);
     let (mut log, _) = open(&disk).unwrap();
     let before = log.usage().bytes;
@@ -426,7 +426,7 @@ fn a_group_whose_only_append_is_lost_is_not_forgotten_in_silence() {
     assert_eq!(found.groups.keys().collect::<Vec<_>>(), [&group(2)]);
 }
 
-/// Appends each record by itself, durably; where each ends in the first segment.
+/// Appends and syncs each record separately, and returns their end offsets in the first segment.
 fn one_by_one(log: &mut Wal, records: impl IntoIterator<Item = Record>) -> Vec<u64> {
     let append = |record| {
         log.append(&[record]).unwrap();
@@ -440,7 +440,7 @@ fn long(word: &str) -> Bytes {
     Bytes::from(word.repeat(20))
 }
 
-/// Another group writes and lets go until several segments are dead.
+/// Writes and compacts another group until several segments are obsolete.
 fn outgrow(log: &mut Wal) {
     let group = group(9);
     log.append(&[Record::Opened { group }]).unwrap();
@@ -451,7 +451,7 @@ fn outgrow(log: &mut Wal) {
 }
 
 #[test]
-pub(crate) fn what_was_replaced_is_not_carried_forward_when_its_replacement_rots() {
+pub(crate) fn superseded_record_is_not_carried_forward_if_its_replacement_is_corrupt() {
     let group = group(1);
     let state = |word| Record::State { group, state: long(word) };
     let entry = |word| Record::Entries { group, first: 1, entries: vec![long(word)] };
@@ -469,7 +469,7 @@ pub(crate) fn what_was_replaced_is_not_carried_forward_when_its_replacement_rots
 }
 
 #[test]
-pub(crate) fn a_loss_that_is_explained_says_nothing_of_one_before_it() {
+pub(crate) fn explaining_a_gap_does_not_resolve_an_earlier_one() {
     let (disk, [quiet, busy]) = (SimDisk::new(1), [group(1), group(2)]);
     let (mut log, _) = open(&disk).unwrap();
     let state = |group| Record::State { group, state: long("vote") };
@@ -497,12 +497,12 @@ fn a_missing_segment_is_refused_although_a_later_one_is_damaged() {
 }
 
 #[test]
-fn a_flip_in_the_last_append_before_an_empty_segment_is_never_silent() {
+fn bit_flip_in_the_last_append_before_an_empty_segment_is_reported() {
     let (disk, group) = (SimDisk::new(1), group(1));
     let (mut log, _) = open(&disk).unwrap();
     let ends = one_by_one(&mut log, [Record::Opened { group }, Record::State { group, state: long("vote") }]);
     drop(log);
-    // The next one has got its name, and then the power was gone.
+    // The power failed right after the next segment was named.
     disk.open(&segment(2), platform::Mode::Create).unwrap().set_len(16 << 10).unwrap();
     assert!(disk.flip_bit(&segment(1), ends[1] - 30, 0));
     for life in 0..2 {
@@ -511,7 +511,7 @@ fn a_flip_in_the_last_append_before_an_empty_segment_is_never_silent() {
 }
 
 #[test]
-fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers() {
+fn segments_restored_next_to_a_new_log_are_not_treated_as_leftovers() {
     let disk = SimDisk::new(1);
     let (mut log, _) = open(&disk).unwrap();
     one_by_one(&mut log, [Record::Opened { group: group(1) }]);
@@ -528,13 +528,13 @@ fn segments_that_are_put_back_beside_a_new_log_are_not_taken_for_its_leftovers()
 }
 
 #[test]
-pub(crate) fn a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one() {
+pub(crate) fn compaction_survives_recycling_despite_a_truncation_in_a_later_segment() {
     let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
     let (mut log, _) = open(&disk).unwrap();
     let entry = |group, first| Record::Entries { group, first, entries: vec![vec![1; 900].into()] };
     let compacted = Record::Compacted { group: quiet, upto: 1 };
     one_by_one(&mut log, [Record::Opened { group: quiet }, entry(quiet, 1), compacted]);
-    // So much that the first segment stays for it.
+    // Enough live entries to pin the first segment.
     one_by_one(
         &mut log,
         [Record::Opened { group: busy }].into_iter().chain((1..25).map(|at| entry(busy, at))),
@@ -555,8 +555,8 @@ pub(crate) fn a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_lat
 }
 
 #[test]
-fn that_a_group_may_be_missing_is_known_at_every_start() {
-    // The end is lost; or two appends before it are, and it is cut off.
+fn possibly_missing_group_is_reported_at_every_start() {
+    // Either the end is lost, or two earlier appends are lost and the end is truncated.
     for (left, rotten) in [(Left::Closed, &[1, 2, 3, 4][..]), (Left::Synced, &[1, 2, 4][..])] {
         let disk = SimDisk::new(1);
         let (mut log, _) = open(&disk).unwrap();
@@ -576,7 +576,7 @@ fn that_a_group_may_be_missing_is_known_at_every_start() {
 }
 
 #[test]
-fn an_oldest_segment_of_which_nothing_is_left_is_never_silent() {
+fn total_loss_of_the_oldest_segment_is_detected() {
     let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
     let (mut log, _) = open(&disk).unwrap();
     let entry = |group, first| Record::Entries { group, first, entries: vec![vec![1; 900].into()] };

@@ -1,6 +1,4 @@
-//! Damage in what a log no longer needs: groups go on with exactly what they had, or stay in quarantine.
-//!
-//! Not here: that damage is never silent (`log_rot`).
+//! Corruption of obsolete records: each group is salvaged unchanged or stays quarantined.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +20,7 @@ fn segments(disk: &SimDisk) -> Vec<PathBuf> {
     files.into_iter().filter(|path| path.extension().is_some_and(|name| name == "log")).collect()
 }
 
-/// So many batches, and now and then a group lets go of all that it has, as after a checkpoint.
+/// Appends `batches`, occasionally compacting a group's whole log as after a checkpoint.
 fn work(log: &mut Wal, workload: &mut Workload, random: &SimEntropy, batches: u64) {
     for _ in 0..batches {
         let mut batch = workload.next_batch();
@@ -54,7 +52,7 @@ fn rot(disk: &SimDisk, random: &SimEntropy) {
     }
 }
 
-/// Lives of a log that rots in and between them, for as long as all groups go on; how many were salvaged.
+/// Restarts a log with corruption during and between runs, as long as all groups survive. Returns the number salvaged.
 fn run(seed: u64) -> usize {
     let (disk, random, mut salvaged) = (SimDisk::new(seed), SimEntropy::new(seed), 0);
     let mut workload = Workload::new(seed, 4, [40, 400][usize::from(seed.is_multiple_of(2))]);
@@ -62,7 +60,7 @@ fn run(seed: u64) -> usize {
     for life in 0..6 {
         work(&mut log, &mut workload, &random, 20 + random.below(100));
         if random.chance(300) {
-            // While it runs: what is carried forward out of an old segment is read from there.
+            // Corrupt the open log, because recycling reads live records back from old segments.
             rot(&disk, &random);
             work(&mut log, &mut workload, &random, random.below(200));
         }
@@ -89,12 +87,12 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-pub(crate) fn what_is_salvaged_is_what_was_written() {
+pub(crate) fn salvaged_logs_match_the_written_records() {
     let salvaged: usize = (0..600).map(run).sum();
     assert!(salvaged >= 300, "{salvaged} groups were salvaged");
 }
 
-/// A group whose first entry has rotted since it let that go, with a write that was not finished; and what it has.
+/// A disk with a corrupt but compacted first entry and a torn write, and the group's expected log.
 fn salvageable() -> (SimDisk, GroupLog) {
     let (disk, group) = (SimDisk::new(1), group(1));
     let text = |number: u64| Bytes::from(format!("what was written as number {number}"));
@@ -115,7 +113,7 @@ fn salvageable() -> (SimDisk, GroupLog) {
 }
 
 #[test]
-fn a_crash_at_any_io_of_a_salvage_loses_nothing_nor_that_a_tail_was_cut() {
+fn crash_during_salvage_preserves_the_log_and_its_truncation_flag() {
     let (disk, had) = salvageable();
     for (io, seed) in (0..12).flat_map(|io| (0..8).map(move |seed| (io, seed))) {
         let disk = disk.fork(seed);
@@ -132,7 +130,7 @@ fn a_crash_at_any_io_of_a_salvage_loses_nothing_nor_that_a_tail_was_cut() {
 }
 
 #[test]
-fn a_group_stays_in_quarantine_while_there_is_no_room_to_salvage_it() {
+fn group_stays_quarantined_without_space_to_salvage_it() {
     let (disk, _) = salvageable();
     let (mut log, mut found) = open(&disk);
     disk.set_capacity(Some(0));
@@ -142,7 +140,7 @@ fn a_group_stays_in_quarantine_while_there_is_no_room_to_salvage_it() {
 }
 
 #[test]
-fn a_group_that_was_begun_anew_is_not_taken_for_what_it_was_before() {
+fn recreated_group_is_not_mistaken_for_its_predecessor() {
     let group = group(0);
     let vote = |text: &str| Record::State { group, state: text.repeat(30).into() };
     let anew = [Record::Destroyed { group }, Record::Opened { group }, vote("new")];
@@ -154,7 +152,7 @@ fn a_group_that_was_begun_anew_is_not_taken_for_what_it_was_before() {
             log.append(records).and_then(|()| log.sync()).expect("room");
             log.usage().bytes
         };
-        // Both lives have come to the same number when the beginning of the second is lost.
+        // Both incarnations have the same record number when the start of the second is lost.
         append(&[Record::Opened { group }, vote("old")]);
         let ends: Vec<u64> = anew.chunks(together).map(&mut append).collect();
         append(then);

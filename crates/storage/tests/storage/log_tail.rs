@@ -1,6 +1,4 @@
-//! Rot in a tail that nothing vouches for, where the log itself has written part of it.
-//!
-//! Not here: rot anywhere else (`log_rot`), and crashes without rot (`log_crash`).
+//! Corruption of a tail that no durability marker covers and that includes the WAL's own records.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +20,7 @@ fn segment(ordinal: u64) -> PathBuf {
 }
 
 #[test]
-fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_is_damaged() {
+fn loss_of_a_vote_carried_into_a_truncated_tail_is_detected_despite_other_corruption() {
     let (disk, quiet, busy) = (SimDisk::new(1), group(1), group(2));
     let (mut log, _) = open(&disk).unwrap();
     let vote = Record::State { group: quiet, state: Bytes::from_static(b"vote") };
@@ -37,7 +35,7 @@ fn a_vote_that_was_carried_into_a_tail_that_is_cut_off_is_missed_whatever_else_i
     };
     let upto = (0..20).map(|_| write(&mut log)).max().unwrap();
     assert_eq!((log.usage().segments, log.usage().recycled), (2, 0));
-    // The vote is all that is still needed of the first segment.
+    // The vote is the only live record in the first segment.
     log.append(&[Record::Compacted { group: busy, upto }, Record::Compacted { group: quiet, upto: 0 }])
         .unwrap();
     while log.usage().recycled == 0 {
@@ -54,7 +52,7 @@ fn vote() -> [Record; 1] {
     [Record::State { group: group(1), state: Bytes::from_static(b"vote") }]
 }
 
-/// A log that ends in a note and a vote behind it, and where these two begin.
+/// A log that ends with a durability marker and a vote, and their offsets.
 fn vote_behind_a_note() -> (SimDisk, [u64; 2]) {
     let disk = SimDisk::new(1);
     let (mut log, _) = open(&disk).unwrap();
@@ -69,19 +67,19 @@ fn vote_behind_a_note() -> (SimDisk, [u64; 2]) {
 }
 
 #[test]
-fn a_cut_is_known_although_the_note_before_the_last_append_rots_with_it() {
+fn truncation_is_reported_if_the_last_append_and_its_preceding_marker_are_corrupt() {
     let ((disk, frames), group) = (vote_behind_a_note(), group(1));
     assert!(frames.iter().all(|frame| disk.flip_bit(&segment(1), frame + 50, 0)));
     let (mut log, found) = open(&disk).unwrap();
     assert_eq!(found.groups[&group].tail, Tail::Cut);
-    // What is left of the note is not taken for another cut.
+    // The marker's remnant is not mistaken for another truncation.
     log.append(&vote()).unwrap();
     log.close().unwrap();
     assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Whole);
 }
 
 #[test]
-fn a_cut_behind_a_note_is_never_forgotten_by_a_power_cut_while_opening() {
+fn truncation_after_a_marker_is_reported_despite_a_power_cut_during_opening() {
     let (disk, [note, _]) = vote_behind_a_note();
     assert!(disk.flip_bit(&segment(1), note + 50, 0));
     for (io, seed) in (0..12).flat_map(|io| (0..64).map(move |seed| (io, seed))) {

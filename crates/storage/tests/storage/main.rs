@@ -1,7 +1,5 @@
 //! Black-box tests of the WAL and the tables: contract suites on both kinds of disk, crashes
-//! at every I/O, flips at every byte, full disks, golden files.
-//!
-//! Not here: the unit tests, which stand beside the code.
+//! at every I/O, bit flips at every byte, full disks, golden files.
 
 #![expect(clippy::unwrap_used, reason = "tests: a failure is a failed test")]
 

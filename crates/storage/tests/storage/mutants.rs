@@ -1,6 +1,4 @@
-//! Each bug put in on purpose is found by a check that passes without it.
-//!
-//! Not here: the bugs (`storage::mutants`). Built only with debug assertions.
+//! Each bug in `storage::mutants` fails a check that otherwise passes. Built only with debug assertions.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -24,37 +22,33 @@ fn every_seeded_bug_is_found() {
         let checks: &[fn()] = match *name {
             "ack-before-fsync" => &[crash],
             "skip-directory-fsync" => &[crash, recycling],
-            "moved-log-acknowledged" => {
-                &[log_files::nothing_counts_as_synced_in_a_segment_that_was_moved_away]
-            }
-            "mid-log-corruption-taken-for-tail" => &[log_rot::a_flip_in_an_idle_log_is_never_silent],
-            "fsync-retried-after-error" => &[log_fault::a_failed_sync_poisons_the_log_for_good],
+            "moved-log-acknowledged" => &[log_files::sync_fails_if_the_segment_was_moved],
+            "mid-log-corruption-taken-for-tail" => &[log_rot::bit_flip_in_an_idle_log_is_detected],
+            "fsync-retried-after-error" => &[log_fault::failed_sync_poisons_the_log_permanently],
             "recycling-loses-a-vote" => &[log_fault::the_vote_of_an_idle_group_outlives_every_segment],
             "stale-frame-of-recycled-segment-accepted" => {
                 &[log_fault::stale_frames_of_a_recycled_segment_are_never_replayed]
             }
             "applied-index-outside-the-transaction" => {
-                &[tables_rot::a_crash_at_any_io_leaves_rows_and_position_of_one_moment]
+                &[tables_rot::crash_at_any_io_leaves_rows_consistent_with_their_position]
             }
-            "cut-tail-forgotten" => &[log_rot::a_cut_is_known_until_the_group_writes_its_state_again],
+            "cut-tail-forgotten" => &[log_rot::truncation_is_reported_until_the_group_rewrites_its_state],
             "cut-taken-for-a-compaction" => {
-                &[log_rot::a_compaction_outlives_its_segment_although_a_tail_was_cut_in_a_later_one]
+                &[log_rot::compaction_survives_recycling_despite_a_truncation_in_a_later_segment]
             }
             "vouched-without-sync" => {
-                &[log_rot::a_flip_in_what_was_vouched_for_never_passes_for_an_unfinished_write]
+                &[log_rot::corruption_covered_by_a_marker_is_not_mistaken_for_a_torn_write]
             }
-            "table-named-before-its-sync" => {
-                &[tables_rot::a_new_file_takes_one_sync_and_is_whole_or_not_there]
-            }
-            "copy-left-at-start" => &[tables_copy::a_stop_before_the_copy_takes_its_place_is_made_up_for],
+            "table-named-before-its-sync" => &[tables_rot::file_creation_is_atomic_and_takes_one_sync],
+            "copy-left-at-start" => &[tables_copy::interrupted_snapshot_adoption_is_completed_on_open],
             "salvaged-without-its-end" | "salvaged-without-its-state" => {
-                &[log_salvage::what_is_salvaged_is_what_was_written]
+                &[log_salvage::salvaged_logs_match_the_written_records]
             }
             "replaced-record-carried-forward" => {
-                &[log_rot::what_was_replaced_is_not_carried_forward_when_its_replacement_rots]
+                &[log_rot::superseded_record_is_not_carried_forward_if_its_replacement_is_corrupt]
             }
             "explained-loss-clears-earlier-ones" => {
-                &[log_rot::a_loss_that_is_explained_says_nothing_of_one_before_it]
+                &[log_rot::explaining_a_gap_does_not_resolve_an_earlier_one]
             }
             unknown => panic!("no check is known to find {unknown}"),
         };

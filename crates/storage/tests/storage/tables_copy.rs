@@ -1,6 +1,5 @@
-//! Copies of table files: one moment of rows, whole or not at all, and what a stop leaves.
-//!
-//! Not here: the log that says which file counts; crate `sim` joins the two.
+//! Table snapshots: point-in-time reads, atomic adoption and crash recovery. The `sim` crate tests them together with
+//! the log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ fn filled(disk: &SimDisk) -> Arc<Tables> {
     Arc::new(tables)
 }
 
-/// A copy of those rows for the place of `OTHER`, not adopted yet.
+/// Builds a snapshot of `rows` that will replace `OTHER`, without adopting it.
 fn copied(disk: &SimDisk, rows: &mut Rows) -> Result<Tables, Error> {
     let mut copy = SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default())?;
     loop {
@@ -49,7 +48,7 @@ fn all(tables: &Tables) -> Vec<(Bytes, Bytes)> {
 }
 
 #[test]
-fn a_copy_has_the_rows_of_one_moment_whatever_is_stored_meanwhile() {
+fn snapshot_is_unaffected_by_concurrent_stores() {
     let disk = SimDisk::new(1);
     let tables = filled(&disk);
     let before = all(&tables);
@@ -63,7 +62,7 @@ fn a_copy_has_the_rows_of_one_moment_whatever_is_stored_meanwhile() {
 }
 
 #[test]
-fn a_copy_that_lacks_a_row_is_not_finished() {
+fn snapshot_with_a_missing_row_fails_to_finish() {
     let disk = SimDisk::new(1);
     let mut rows = Rows::of(&filled(&disk)).expect("it is readable");
     let lost = rows.page(2000).expect("it is readable");
@@ -72,10 +71,9 @@ fn a_copy_that_lacks_a_row_is_not_finished() {
     assert!(matches!(refused, Error::CorruptTable { .. }), "{refused}");
 }
 
-/// The process stops after the log has let go of everything up to the copy, and before the copy took
-/// its place.
+/// The process stops after the log is compacted up to the snapshot, but before the snapshot is adopted.
 #[test]
-pub(crate) fn a_stop_before_the_copy_takes_its_place_is_made_up_for() {
+pub(crate) fn interrupted_snapshot_adoption_is_completed_on_open() {
     let disk = SimDisk::new(1);
     let tables = filled(&disk);
     let own = Tables::open(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("a new file");
@@ -94,7 +92,7 @@ pub(crate) fn a_stop_before_the_copy_takes_its_place_is_made_up_for() {
 }
 
 #[test]
-fn a_damaged_file_gives_way_only_to_the_copy_that_the_log_goes_on_from() {
+fn corrupt_file_is_replaced_only_by_the_snapshot_at_the_compaction_point() {
     let disk = SimDisk::new(1);
     let open =
         |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
@@ -107,19 +105,19 @@ fn a_damaged_file_gives_way_only_to_the_copy_that_the_log_goes_on_from() {
 }
 
 #[test]
-fn a_copy_that_the_log_does_not_know_is_thrown_away() {
+fn snapshot_unknown_to_the_log_is_discarded() {
     let disk = SimDisk::new(1);
     let tables = filled(&disk);
     drop(copied(&disk, &mut Rows::of(&tables).expect("it is readable")).expect("all was sent"));
     let open =
         |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
     assert_eq!(open(0).expect("it opens").applied().expect("it is readable").index, 0);
-    // And now there is none: a log that counts on one cannot be served.
+    // The snapshot is now gone, so a log that depends on it cannot be served.
     assert_eq!(open(10).expect("it opens").applied().expect("it is readable").index, 0);
 }
 
 #[test]
-fn a_half_made_copy_never_takes_a_place() {
+fn partial_snapshot_is_never_adopted() {
     let disk = SimDisk::new(1);
     let mut rows = Rows::of(&filled(&disk)).expect("it is readable");
     let mut copy =
@@ -135,7 +133,7 @@ fn a_half_made_copy_never_takes_a_place() {
 }
 
 #[test]
-fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
+fn large_snapshot_is_synced_in_chunks_but_valid_only_when_complete() {
     let disk = SimDisk::new(1);
     let mut copy =
         SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
@@ -155,14 +153,14 @@ fn a_large_copy_is_durable_in_parts_and_none_of_them_counts_alone() {
     assert!(matches!(refused, Error::CorruptTable { .. }), "{refused}");
 }
 
-/// Of about 1 MB: short rows, and a long one among them.
+/// A chunk of about 1 MB: short rows and one long row.
 fn part(number: u8) -> Vec<(Bytes, Bytes)> {
     let value = |row| Bytes::from(vec![row; if row == 100 { 100_000 } else { 3_900 }]);
     (0..=u8::MAX).map(|row| (Bytes::from(vec![number, row]), value(row))).collect()
 }
 
 #[test]
-fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
+fn chunk_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
     let disk = SimDisk::new(1);
     let mut copy =
         SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room");
@@ -174,7 +172,7 @@ fn a_part_of_hundreds_of_pages_takes_one_sync_and_few_writes() {
 }
 
 #[test]
-fn rows_that_come_twice_are_refused() {
+fn duplicate_rows_are_rejected() {
     let mut copy =
         SnapshotWriter::begin(Arc::new(SimDisk::new(1)), Path::new(OTHER), Options::default()).expect("room");
     copy.put(part(1)).expect("there is room");
@@ -182,7 +180,7 @@ fn rows_that_come_twice_are_refused() {
 }
 
 #[test]
-fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
+fn power_cut_at_any_io_leaves_a_snapshot_complete_or_harmless() {
     let source = filled(&SimDisk::new(1));
     let writes = (1..3).flat_map(part).map(|(key, value)| (key, Some(value))).collect();
     source.store(Batch { writes, applied: applied(10) }, Durability::Checkpoint).expect("there is room");
@@ -201,7 +199,7 @@ fn wherever_the_power_fails_a_copy_is_whole_or_in_nobodys_way() {
 }
 
 #[test]
-fn a_file_that_the_log_relies_on_is_missed_by_name() {
+fn missing_file_that_the_log_depends_on_is_named_in_the_error() {
     let disk = SimDisk::new(1);
     let open =
         |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
@@ -212,7 +210,7 @@ fn a_file_that_the_log_relies_on_is_missed_by_name() {
 }
 
 #[test]
-fn rows_that_are_put_aside_are_kept_under_one_name_or_the_other() {
+fn file_moved_aside_survives_under_one_of_its_two_names() {
     let (path, aside) = (Path::new(PATH), Path::new(OTHER));
     for (io, seed) in (0..4).flat_map(|io| (0..8).map(move |seed| (io, seed))) {
         let disk = SimDisk::new(seed);
@@ -229,7 +227,7 @@ fn rows_that_are_put_aside_are_kept_under_one_name_or_the_other() {
 }
 
 #[test]
-fn a_part_that_was_changed_on_its_way_is_noticed_before_the_copy_ends() {
+fn chunk_corrupted_in_transit_is_detected_before_the_snapshot_ends() {
     let disk = SimDisk::new(1);
     let tables = filled(&disk);
     let writes = (0..3_u8).map(|key| (vec![0, key].into(), Some(vec![key; 1 << 20].into()))).collect();
@@ -247,7 +245,7 @@ fn a_part_that_was_changed_on_its_way_is_noticed_before_the_copy_ends() {
 }
 
 #[test]
-fn rows_that_a_page_has_stopped_counting_are_missed_by_whoever_reads_all() {
+fn full_read_detects_rows_hidden_by_a_corrupt_page_count() {
     let disk = SimDisk::new(1);
     drop(filled(&disk));
     let bytes = disk.contents(Path::new(PATH)).expect("it is there");
@@ -280,7 +278,7 @@ fn with_a_bad_sector(disk: &SimDisk) -> Arc<Tables> {
 }
 
 #[test]
-fn a_bad_sector_is_damage_and_one_that_a_copy_meets_leaves_the_other_rows() {
+fn bad_sector_during_a_snapshot_is_corruption_but_leaves_other_rows_readable() {
     let disk = SimDisk::new(1);
     let tables = with_a_bad_sector(&disk);
     let mut rows = Rows::of(&tables).expect("its facts are whole");
@@ -296,7 +294,7 @@ fn a_bad_sector_is_damage_and_one_that_a_copy_meets_leaves_the_other_rows() {
 }
 
 #[test]
-fn a_disk_that_reads_nothing_has_damaged_no_file() {
+fn unreadable_disk_is_not_reported_as_file_corruption() {
     let disk = SimDisk::new(1);
     let tables = with_a_bad_sector(&disk);
     assert!(disk.fail_reads(Path::new(PATH), 0..u64::MAX));
@@ -306,7 +304,7 @@ fn a_disk_that_reads_nothing_has_damaged_no_file() {
 }
 
 #[test]
-fn a_file_that_is_moved_away_is_missed_by_its_own_name_however_it_came_to_be() {
+fn moved_file_is_reported_missing_by_name_however_it_was_created() {
     let disk = SimDisk::new(1);
     let made = filled(&disk);
     let brought = copied(&disk, &mut Rows::of(&made).unwrap()).unwrap();

@@ -1,7 +1,7 @@
-//! A table file that rots or crashes.
+//! Table files under corruption and crashes.
 //!
-//! The rule checked: a flipped bit gives an error that names the file, or changes nothing; a crash
-//! at any I/O leaves the last checkpoint or a later one, rows and position together.
+//! A bit flip must be harmless or cause an error that names the file. A crash at any I/O must leave the last checkpoint
+//! or a later one, with matching rows and position.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn rows(tables: &Tables) -> Result<Vec<(Bytes, Bytes)>, Error> {
     tables.scan(b"", b"~", 1000)
 }
 
-/// Batch `number`: sets a row of its own and one that all set, removes the row before last.
+/// Batch `number` writes its own row and a shared one, and removes the row of batch `number - 2`.
 fn numbered(number: u64) -> Batch {
     let text = format!("value {number} {}", "x".repeat(20));
     let gone = format!("row{:03}", number.saturating_sub(2));
@@ -35,7 +35,7 @@ fn checkpoint_of(number: u64) -> Durability {
     if number % 4 == 3 { Durability::Checkpoint } else { Durability::Buffered }
 }
 
-/// Stores batches until the end or the first error; says which checkpoint was promised last.
+/// Stores batches until the end or the first error, and returns the last acknowledged checkpoint.
 fn run(disk: &SimDisk, last: u64) -> u64 {
     let mut promised = 0;
     let Ok(tables) = open(disk) else { return promised };
@@ -50,7 +50,7 @@ fn run(disk: &SimDisk, last: u64) -> u64 {
     promised
 }
 
-/// The rows that a table must hold which has applied everything up to `index`.
+/// The expected rows after applying all batches up to `index`.
 fn expected(index: u64) -> Vec<(Bytes, Bytes)> {
     let disk = SimDisk::new(1);
     let tables = open(&disk).unwrap();
@@ -61,7 +61,7 @@ fn expected(index: u64) -> Vec<(Bytes, Bytes)> {
 }
 
 #[test]
-pub(crate) fn a_crash_at_any_io_leaves_rows_and_position_of_one_moment() {
+pub(crate) fn crash_at_any_io_leaves_rows_consistent_with_their_position() {
     let last = 12;
     let calm = SimDisk::new(1);
     run(&calm, last);
@@ -85,7 +85,7 @@ pub(crate) fn a_crash_at_any_io_leaves_rows_and_position_of_one_moment() {
 
 /// A task hub has a file for each of up to 1,024 partitions, and its creator waits for all of them.
 #[test]
-pub(crate) fn a_new_file_takes_one_sync_and_is_whole_or_not_there() {
+pub(crate) fn file_creation_is_atomic_and_takes_one_sync() {
     let calm = SimDisk::new(1);
     let tables = open(&calm).unwrap();
     assert_eq!(tables.syncs(), 1);
@@ -103,7 +103,7 @@ pub(crate) fn a_new_file_takes_one_sync_and_is_whole_or_not_there() {
 }
 
 #[test]
-fn a_file_that_is_put_in_the_place_of_another_is_refused() {
+fn file_swapped_in_for_another_is_rejected() {
     let (disk, other) = (SimDisk::new(1), Path::new("/data/tables/2.redb"));
     run(&disk, 3);
     disk.rename(Path::new(PATH), other).unwrap();
@@ -117,7 +117,7 @@ fn a_flipped_bit_is_an_error_or_changes_nothing() {
     run(&disk, 11);
     let truth = expected(11);
     let bytes = disk.contents(Path::new(PATH)).unwrap();
-    // Every byte that holds something, and a sample of those that do not.
+    // Samples the non-zero bytes densely and the zeros sparsely.
     let interesting = |at: &usize| bytes[*at] != 0 || at.is_multiple_of(997);
     let (mut refused, mut harmless) = (0, 0);
     for at in (0..bytes.len()).filter(interesting).step_by(23) {
@@ -127,7 +127,7 @@ fn a_flipped_bit_is_an_error_or_changes_nothing() {
             open(&disk).and_then(|tables| Ok((rows(&tables)?, tables.applied()?.index, tables.scrub()?)));
         match outcome {
             Ok((found, index, report)) => {
-                // An older checkpoint is honest: the log replays what is missing.
+                // An older checkpoint is acceptable, because the log replays the rest.
                 let truth = if index == 11 { truth.clone() } else { expected(index) };
                 assert_eq!(found, truth, "byte {at}: never wrong bytes");
                 assert_eq!(report.damage, Vec::<String>::new(), "byte {at}");
@@ -143,7 +143,7 @@ fn a_flipped_bit_is_an_error_or_changes_nothing() {
 }
 
 #[test]
-fn rot_behind_an_open_table_is_never_wrong_bytes() {
+fn corruption_of_an_open_table_never_returns_wrong_data() {
     let disk = SimDisk::new(3);
     let options = Options { cache_bytes: 0, ..Options::default() };
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -169,7 +169,7 @@ fn rot_behind_an_open_table_is_never_wrong_bytes() {
 }
 
 #[test]
-fn a_key_that_rots_behind_an_open_table_hides_no_row() {
+fn corrupt_key_in_an_open_table_hides_no_row() {
     const ROWS: usize = 300;
     let (disk, path) = (SimDisk::new(3), Path::new(PATH));
     let options = Options { cache_bytes: 0, ..Options::default() };
@@ -203,7 +203,7 @@ fn a_key_that_rots_behind_an_open_table_hides_no_row() {
 }
 
 #[test]
-fn scrubbing_in_steps_finds_rot_in_any_row_and_does_not_end_the_tables() {
+fn incremental_scrub_finds_corruption_in_any_row_without_poisoning_the_tables() {
     let (disk, path) = (SimDisk::new(3), Path::new(PATH));
     let options = Options { cache_bytes: 0, ..Options::default() };
     let tables = Tables::open(Arc::new(disk.clone()), path, options).unwrap();
@@ -228,13 +228,13 @@ fn scrubbing_in_steps_finds_rot_in_any_row_and_does_not_end_the_tables() {
     let bytes = disk.contents(path).unwrap();
     let values = (0_u64..).zip(bytes.windows(5)).filter(|(_, there)| *there == b"value");
     assert!(values.map(|(at, _)| at).filter(is_found).count() >= keys.len());
-    // Where a page of rows says what it is, and where its first key ends: redb trusts both.
+    // A leaf page's type and the end offset of its first key; redb trusts both.
     let pages = (0_u64..).zip(&bytes).step_by(4096).filter(|(_, kind)| **kind == 1);
     assert!(pages.flat_map(|(at, _)| [at, at + 7]).filter(is_found).count() > 0);
 }
 
 #[test]
-fn a_truncated_table_is_refused_by_name_and_position() {
+fn truncated_table_error_names_the_file_and_position() {
     let disk = SimDisk::new(4);
     run(&disk, 11);
     let whole = disk.contents(Path::new(PATH)).unwrap().len();
@@ -249,7 +249,7 @@ fn a_truncated_table_is_refused_by_name_and_position() {
 }
 
 #[test]
-fn a_full_disk_refuses_a_store_and_takes_it_when_there_is_room() {
+fn store_fails_on_a_full_disk_and_succeeds_once_space_is_freed() {
     let disk = SimDisk::new(5);
     let tables = open(&disk).unwrap();
     tables.store(numbered(1), Durability::Checkpoint).unwrap();
@@ -263,7 +263,8 @@ fn a_full_disk_refuses_a_store_and_takes_it_when_there_is_room() {
     assert_eq!(rows(&tables).unwrap(), expected(2));
 }
 
-/// Has room end at each write of a checkpoint in turn; `then` is told at which, and what became of the checkpoint.
+/// Fills the disk at each write of a checkpoint in turn, and calls `then` with the write's number, the disk and the
+/// tables.
 fn for_each_full_write(then: impl Fn(u64, &SimDisk, Tables)) {
     for write in 0.. {
         let disk = SimDisk::new(write);
@@ -282,7 +283,7 @@ fn for_each_full_write(then: impl Fn(u64, &SimDisk, Tables)) {
 }
 
 #[test]
-fn room_that_ends_within_a_checkpoint_costs_nothing_and_the_next_one_has_it_all() {
+fn disk_filling_during_a_checkpoint_loses_nothing_and_the_next_one_is_complete() {
     for_each_full_write(|write, disk, tables| {
         let is_whole = |tables: &Tables| {
             let index = tables.applied().unwrap().index;
@@ -304,7 +305,7 @@ fn room_that_ends_within_a_checkpoint_costs_nothing_and_the_next_one_has_it_all(
 }
 
 #[test]
-fn whoever_reads_while_room_ends_is_answered() {
+fn reads_succeed_while_the_disk_fills() {
     let disk = SimDisk::new(6);
     // Nothing is held in memory: each read needs the file.
     let options = Options { cache_bytes: 0, ..Options::default() };
@@ -329,7 +330,7 @@ fn whoever_reads_while_room_ends_is_answered() {
 }
 
 #[test]
-fn a_file_that_finds_no_room_when_it_is_to_rest_is_as_good_as_before() {
+fn closing_an_idle_file_on_a_full_disk_leaves_it_usable() {
     let disk = SimDisk::new(7);
     let tables = open(&disk).unwrap();
     tables.store(numbered(1), Durability::Checkpoint).unwrap();
@@ -343,7 +344,7 @@ fn a_file_that_finds_no_room_when_it_is_to_rest_is_as_good_as_before() {
 }
 
 #[test]
-fn a_failed_sync_ends_the_tables_and_the_last_checkpoint_stays() {
+fn failed_sync_poisons_the_tables_and_preserves_the_last_checkpoint() {
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
         let tables = open(&disk).unwrap();

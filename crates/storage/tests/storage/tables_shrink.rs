@@ -1,6 +1,4 @@
-//! Table files of which most is free: they are made smaller, and what is free in them counts as room.
-//!
-//! Not here: when nobody uses a file (`storage::testing`).
+//! Mostly empty table files are shrunk, and their free pages count as available space.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,17 +36,17 @@ fn len(disk: &SimDisk) -> usize {
 }
 
 #[test]
-fn a_file_of_which_most_is_free_gives_the_disk_back_what_it_has() {
+fn mostly_empty_file_returns_its_space_to_the_disk() {
     let disk = SimDisk::new(1);
     let (tables, value) = purged(&disk);
     assert!(len(&disk) > 4 * SMALL);
-    // The first time it has just been used.
+    // The first call finds the file recently used.
     tables.rest().unwrap();
     assert!(len(&disk) > 4 * SMALL);
     tables.rest().unwrap();
     assert!(len(&disk) < SMALL, "{} bytes for one row", len(&disk));
     assert_eq!(tables.get(&0_u32.to_be_bytes()).unwrap(), Some(value.clone()));
-    // What is in use stays as large as it is.
+    // A file full of rows keeps its size.
     tables.store(batch(3, 0..ROWS, Some(&value)), Durability::Checkpoint).unwrap();
     let full = len(&disk);
     tables.shrink().unwrap();
@@ -56,7 +54,7 @@ fn a_file_of_which_most_is_free_gives_the_disk_back_what_it_has() {
 }
 
 #[test]
-fn what_is_free_inside_a_file_is_room_for_its_rows() {
+fn free_pages_inside_a_file_count_as_space_for_its_rows() {
     let disk = SimDisk::new(2);
     let (tables, value) = purged(&disk);
     let used = disk.contents(Path::new(PATH)).unwrap().len() + (5 << 18);
@@ -68,7 +66,7 @@ fn what_is_free_inside_a_file_is_room_for_its_rows() {
 }
 
 #[test]
-fn a_stop_while_a_file_is_made_smaller_loses_nothing() {
+fn crash_while_shrinking_loses_nothing() {
     let before = SimDisk::new(3);
     let (tables, value) = purged(&before);
     drop(tables);

@@ -97,7 +97,7 @@ impl State<'_> {
         })
     }
 
-    /// Creates the restored hub, or changes nothing and says why.
+    /// Creates the restored hub, or changes nothing and returns a refusal.
     fn found(&mut self, job: &RestoreJob, founding: &Founding) -> Loaded<Option<Refusal>> {
         let replaced = match self.replaced_by(job)? {
             Ok(Some(_)) if self.row(&job.replaced_name())?.is_some() => return Ok(Some(Refusal::Exists)),

@@ -16,19 +16,19 @@ pub use observed::observed;
 pub use reports::{About, Report, SOURCE_OWN, TTL_MAX, reports};
 pub use verdict::{Finding, Policy, Verdict, judge};
 
-/// How something is, the worst last. Numbers are never reused.
+/// A health state, ordered from best to worst. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Health {
-    /// Nothing is known against it.
+    /// No known problem.
     Ok = 0,
     /// Working, but needs attention.
     Warning = 1,
-    /// It does not work, or is about not to.
+    /// Failed, or about to fail.
     Error = 2,
 }
 
-/// What has a health: the cluster, a node, a hub or a partition. Each is ordered right before its parts.
+/// The cluster, a node, a hub or a partition. Each subject sorts directly before its children.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Subject {
     #[prost(uint32, tag = "1")]
@@ -39,10 +39,10 @@ pub struct Subject {
     node: u64,
 }
 
-/// A [`Subject`], to look at.
+/// A [`Subject`] in a form for matching.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// All of it.
+    /// The whole cluster.
     Cluster,
     /// A node.
     Node(NodeId),
@@ -50,7 +50,7 @@ pub enum Kind {
     Catalog,
     /// A task hub.
     Hub(HubId),
-    /// One of its partitions.
+    /// A partition of a task hub.
     Partition(HubId, PartitionId),
 }
 
@@ -68,7 +68,7 @@ impl From<Kind> for Subject {
 }
 
 impl Subject {
-    /// What it is.
+    /// Converts the subject for matching.
     pub fn kind(self) -> Kind {
         match (self.hub, self.partition, self.node) {
             (0, None, 0) => Kind::Cluster,
@@ -79,7 +79,7 @@ impl Subject {
         }
     }
 
-    /// What it is a part of.
+    /// The enclosing subject, if any.
     pub fn parent(self) -> Option<Self> {
         match self.kind() {
             Kind::Cluster => None,

@@ -9,7 +9,7 @@ use crate::catalog::placement::{Cluster, Requirements, loads, warnings};
 use crate::catalog::{HubView, NodeView, PlacementView};
 use crate::id::{HubId, NodeId, PartitionId};
 
-/// What is found of each subject. The placements of `cluster` are of replicas that vote; `led`: these have a leader.
+/// The findings for each subject. The placements in `cluster` list voters only. `led` holds the groups with a leader.
 pub fn observed(
     cluster: Cluster<'_>,
     led: &BTreeSet<(HubId, PartitionId)>,

@@ -16,23 +16,23 @@ use crate::time::Timestamp;
 
 /// The source name of the cluster's own reports, which the API reserves.
 pub const SOURCE_OWN: &str = "outlast";
-/// How long a report may hold.
+/// Maximum time to live of a report.
 pub const TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Reports from which on no more are taken from outside: all of them travel in one answer.
+/// External reports are refused from this count on, because one reply carries all reports.
 const REPORTS_MAX: usize = 1_000;
 /// Bytes of a description.
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 
-/// What names a report.
+/// Identifies a report.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct About {
     /// The subject of the report.
     #[prost(message, required, tag = "1")]
     pub subject: Subject,
-    /// Who says so, see [`is_node_name`].
+    /// The reporter's name; see [`is_node_name`].
     #[prost(string, tag = "2")]
     pub source: String,
-    /// Which side of the subject is meant, such as `disk`; see [`is_node_name`].
+    /// The reported aspect, such as `disk`; see [`is_node_name`].
     #[prost(string, tag = "3")]
     pub property: String,
 }
@@ -40,25 +40,25 @@ pub struct About {
 /// A health report, as both command and row.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Report {
-    /// Which report.
+    /// The report's key.
     #[prost(message, required, tag = "1")]
     pub about: About,
-    /// How it is.
+    /// The reported state.
     #[prost(enumeration = "Health", tag = "2")]
     pub health: i32,
-    /// For people; one line.
+    /// One line, for display.
     #[prost(string, tag = "3")]
     pub description: String,
-    /// For how long it holds, 1 to [`TTL_MAX`].
+    /// Time to live, 1 to [`TTL_MAX`].
     #[prost(uint64, tag = "4")]
     pub ttl_seconds: u64,
-    /// After that it is forgotten. Otherwise it becomes an error: its source should have spoken again.
+    /// Removes the report on expiry. Otherwise it becomes an error, because its source failed to renew it.
     #[prost(bool, tag = "5")]
     pub remove_when_expired: bool,
     /// The source's sequence number, if it has one. A report below the stored number is stale.
     #[prost(uint64, tag = "6")]
     pub sequence: u64,
-    /// When the catalog took it; a command's is not looked at.
+    /// When the catalog stored it. Ignored in a command.
     #[prost(message, required, tag = "7")]
     pub at: Moment,
 }
@@ -66,12 +66,12 @@ pub struct Report {
 impl Row for Report {}
 
 impl Report {
-    /// Until when it holds.
+    /// The end of its time to live.
     pub fn expires(&self) -> Timestamp {
         Timestamp::from(self.at).plus(Duration::from_secs(self.ttl_seconds))
     }
 
-    /// Whether it counts for nothing any more.
+    /// Whether it has expired and is due for removal.
     pub fn is_forgotten(&self, now: Timestamp) -> bool {
         self.remove_when_expired && self.expires() <= now
     }
@@ -136,7 +136,7 @@ impl State<'_> {
         Ok(Reply::Noted)
     }
 
-    /// Removes reports that are forgotten, or of what is gone permanently; how many are left.
+    /// Deletes reports that are due for removal or whose subject was removed. Returns how many remain.
     fn clear_reports(&mut self) -> Loaded<usize> {
         let (mut left, mut there) = (0, BTreeSet::new());
         for report in all(&self.tx)? {
@@ -168,7 +168,7 @@ fn all(tx: &Transaction) -> Loaded<Vec<Report>> {
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 
-/// All reports, also those that count no more and are not cleared away yet.
+/// All reports, including obsolete ones that have not been deleted yet.
 pub fn reports(rows: &WorkingSet) -> Result<Vec<Report>, Needs> {
     all(&Transaction::new(rows))
 }

@@ -9,7 +9,7 @@ const NODES: [Kind; 3] = [Kind::Node(NodeId(1)), Kind::Node(NodeId(2)), Kind::No
 const PARTITIONS: [Kind; 2] =
     [Kind::Partition(HubId(1), PartitionId(0)), Kind::Partition(HubId(1), PartitionId(1))];
 
-/// It holds until second 60.
+/// A report that expires at second 60.
 fn report(of: Kind, health: Health) -> Report {
     let about = About { subject: of.into(), source: "dog".to_owned(), property: "disk".to_owned() };
     Report { about, health: health.into(), ttl_seconds: 60, ..Report::default() }
@@ -23,7 +23,7 @@ fn cluster(reports: &[Report], policy: Policy, second: i64) -> Health {
 }
 
 #[test]
-fn a_whole_is_as_its_worst_part_and_what_is_gone_is_no_part() {
+fn a_parent_has_its_worst_childs_health_and_ignores_removed_subjects() {
     for health in [Health::Ok, Health::Warning, Health::Error] {
         assert_eq!(cluster(&[report(PARTITIONS[1], health)], Policy::default(), 0), health);
     }
@@ -31,7 +31,7 @@ fn a_whole_is_as_its_worst_part_and_what_is_gone_is_no_part() {
 }
 
 #[test]
-fn a_watchdog_that_falls_silent_is_an_error_unless_its_report_was_to_pass() {
+fn an_expired_report_is_an_error_unless_it_is_removed_on_expiry() {
     let fine = [report(NODES[0], Health::Ok)];
     let passing = [Report { remove_when_expired: true, ..report(NODES[0], Health::Error) }];
     assert_eq!([59, 60].map(|second| cluster(&fine, Policy::default(), second)), [Health::Ok, Health::Error]);
@@ -42,7 +42,7 @@ fn a_watchdog_that_falls_silent_is_an_error_unless_its_report_was_to_pass() {
 }
 
 #[test]
-fn a_share_is_rounded_up_and_holds_for_its_own_kind_alone() {
+fn a_percentage_is_rounded_up_and_applies_only_to_its_own_kind() {
     let with_errors = |of: &[Kind]| {
         let reports: Vec<Report> = of.iter().map(|kind| report(*kind, Health::Error)).collect();
         cluster(&reports, Policy { nodes_percent: 10, partitions_percent: 50, ..Policy::default() }, 0)
@@ -54,7 +54,7 @@ fn a_share_is_rounded_up_and_holds_for_its_own_kind_alone() {
 }
 
 #[test]
-fn a_warning_is_an_error_for_who_wants_that() {
+fn a_policy_can_treat_warnings_as_errors() {
     let strict = Policy { warning_is_error: true, ..Policy::default() };
     let warned = [report(NODES[0], Health::Warning)];
     assert_eq!(cluster(&warned, strict, 0), Health::Error);

@@ -6,32 +6,32 @@ use std::collections::BTreeMap;
 use super::{Health, Kind, Report, SOURCE_OWN, Subject};
 use crate::time::Timestamp;
 
-/// How much is put up with. Each share is a percentage of the parts, rounded up, that may be in error while the whole
-/// has a warning only. The catalog never may.
+/// Error tolerances. Each is the percentage of children, rounded up, that may be in error while their parent has only a
+/// warning. An error of the catalog is never tolerated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// A finding that warns counts as an error.
+    /// Warning findings count as errors.
     pub warning_is_error: bool,
-    /// Of the cluster's nodes.
+    /// Tolerance for the cluster's nodes.
     pub nodes_percent: u8,
-    /// Of its hubs.
+    /// Tolerance for the cluster's hubs.
     pub hubs_percent: u8,
-    /// Of each hub's partitions.
+    /// Tolerance for each hub's partitions.
     pub partitions_percent: u8,
 }
 
-/// One thing that is known of a subject now.
+/// A current observation or report about a subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The reporter's name.
     pub source: String,
-    /// Which side of the subject is meant.
+    /// The aspect of the subject that it concerns.
     pub property: String,
-    /// What it counts as.
+    /// The effective health state.
     pub health: Health,
-    /// For people.
+    /// For display.
     pub description: String,
-    /// Until when its report holds, or held; `None`: it is observed at this moment.
+    /// The report's expiry time, possibly past; `None` for a live observation.
     pub expires: Option<Timestamp>,
 }
 
@@ -58,17 +58,17 @@ impl Finding {
     }
 }
 
-/// How a subject is.
+/// A subject's evaluated health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// With its parts.
+    /// Includes its children.
     pub health: Health,
     /// Findings on the subject itself, excluding its children.
     pub findings: Vec<Finding>,
 }
 
-/// Judges the subjects of `found` by what is found and what is reported of them. Where both are about the same, what
-/// is found is newer.
+/// Evaluates the subjects of `found` from their findings and reports. A finding is newer than a report with the same
+/// source and property, and overrides it.
 pub fn judge(
     mut found: BTreeMap<Subject, Vec<Finding>>,
     reports: Vec<Report>,
@@ -83,7 +83,7 @@ pub fn judge(
         }
     }
     let (mut verdicts, mut parts) = (BTreeMap::new(), BTreeMap::<Subject, Parts>::new());
-    // Backwards, so that parts come before their whole.
+    // Reverse order visits children before their parent.
     for (subject, findings) in found.into_iter().rev() {
         let own = findings.iter().map(|finding| finding.health).max().unwrap_or_default();
         let own = if policy.warning_is_error && own == Health::Warning { Health::Error } else { own };
@@ -96,7 +96,7 @@ pub fn judge(
     verdicts
 }
 
-/// How the parts of one subject are, by their kind.
+/// The health of one subject's children, by kind.
 #[derive(Debug, Default)]
 struct Parts {
     nodes: Vec<Health>,

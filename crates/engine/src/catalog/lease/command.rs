@@ -9,30 +9,28 @@ pub struct MoveLease {
     /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The version of the lease that this was decided on.
+    /// The lease version that the decision was based on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// The site.
+    /// The target site.
     #[prost(string, tag = "3")]
     pub to: String,
-    /// Why; decides what may be moved, and over which other move.
+    /// Determines whether the move is allowed, and which moves it may supersede.
     #[prost(enumeration = "super::LeaseCause", tag = "4")]
     pub cause: i32,
     /// The requester's name.
     #[prost(string, tag = "5")]
     pub by: String,
-    /// Random, of this attempt: the same again has the same answer. Empty: that of the move whose place
-    /// this one takes.
+    /// Random id of this attempt; a retry gets the same reply. Empty inherits the id of the superseded move.
     #[prost(string, tag = "6")]
     pub operation: String,
-    /// How long it may take; 0: as long as it takes.
+    /// The move's timeout; 0 for none.
     #[prost(uint32, tag = "7")]
     pub seconds_max: u32,
-    /// The highest epoch that some partition is known to have, where that is above what the lease says.
+    /// The highest epoch known in any partition, if it exceeds the lease's.
     #[prost(uint64, tag = "8")]
     pub epoch_known: u64,
-    /// The app that is to have it, empty for every app; absent: the one that has it, or would where
-    /// a move is under way.
+    /// The target app; empty for any app. If absent, the target of the move in progress, or else the current app.
     #[prost(string, optional, tag = "9")]
     pub app: Option<String>,
     /// Refines the cause. From edition 5 on.
@@ -40,7 +38,7 @@ pub struct MoveLease {
     pub reason: i32,
 }
 
-/// Ends a move: every partition has its epoch.
+/// Completes a move once every partition has its epoch.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GrantLease {
     /// The task hub's id.
@@ -49,30 +47,30 @@ pub struct GrantLease {
     /// The move's epoch.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
-    /// Where it went: a catalog that was restored may have given the epoch to another site since.
+    /// The target site, because a restored catalog may since have issued the epoch to another.
     #[prost(string, tag = "3")]
     pub to: String,
     /// The hub's pause in milliseconds, as observed by the lease controller.
     #[prost(uint64, optional, tag = "4")]
     pub pause_ms: Option<u64>,
-    /// To which app.
+    /// The target app.
     #[prost(string, tag = "5")]
     pub app: String,
-    /// What was under way in its partitions then, if all of them have said so.
+    /// The work in progress at that time, if every partition reported it.
     #[prost(message, optional, tag = "6")]
     pub open: Option<OpenWork>,
-    /// How far the log of each partition was then, in order; none, if some have not said so.
+    /// Each partition's log position at that time, in order. Empty unless every partition reported it.
     #[prost(message, repeated, tag = "7")]
     pub positions: Vec<LogPosition>,
 }
 
-/// A place in a partition's log.
+/// A position in a partition's log.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LogPosition {
-    /// The consensus term of its entry.
+    /// The entry's Raft term.
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// The number of its entry.
+    /// The entry's index.
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
@@ -83,8 +81,7 @@ impl From<LogId> for LogPosition {
     }
 }
 
-/// What is under way in a hub: after a loss, activities that may run again and timers that are set
-/// again.
+/// A hub's work in progress. After a failure, these activities may run again and these timers are rearmed.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct OpenWork {
     /// Activities without a result.
@@ -95,16 +92,16 @@ pub struct OpenWork {
     pub timers: u64,
 }
 
-/// Says that a lease stays at a site that is gone, or that its site is back.
+/// Records that the owner site is down and keeps the lease, or has recovered.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NoteOwner {
     /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The version of the lease that this was decided on.
+    /// The lease version that the decision was based on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// Whether the owner's site is gone.
+    /// Whether the owner site is down.
     #[prost(bool, tag = "3")]
     pub is_gone: bool,
 }
@@ -115,30 +112,30 @@ pub struct NoteReturn {
     /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The version of the lease that this was decided on.
+    /// The lease version that the decision was based on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// Whether it is approved; otherwise it is proposed.
     #[prost(bool, tag = "3")]
     pub is_approved: bool,
-    /// By whom.
+    /// The actor's name.
     #[prost(string, tag = "4")]
     pub by: String,
 }
 
-/// Says what a hub's operators want of its lease.
+/// Replaces a hub's lease policy.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SetLeasePolicy {
     /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The version of the lease that this was decided on.
+    /// The lease version that the decision was based on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// All of it.
+    /// The whole new policy.
     #[prost(message, required, tag = "3")]
     pub policy: LeasePolicy,
-    /// Sites that the policy before has named need have no node any more. From edition 4 on.
+    /// Sites named by the previous policy need not have nodes. From edition 4 on.
     #[prost(bool, tag = "4")]
     pub keeps_sites: bool,
 }

@@ -11,13 +11,13 @@ use super::record::{Lease, LeaseCause, LeaseChange, LeasePolicy, Ownership};
 use super::workers::MoveReason;
 use crate::time::Timestamp;
 
-/// The day whose returns are counted.
+/// The period over which failbacks are counted.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Minutes of a day.
 const MINUTES: u32 = 24 * 60;
 /// Normal replication lag under load, in entries. A replica within it counts as caught up.
 const ON_THE_WAY: u64 = 1_000;
-/// The preferred site may be asked to be fine for so long, and no longer: 7 days.
+/// Maximum stability period: 7 days.
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 /// Size limit of the health check URL.
 const URL_BYTES_MAX: usize = 1_024;
@@ -27,13 +27,13 @@ const RETURNS_MAX: u32 = 24;
 /// The conditions for automatic failback.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FailBack {
-    /// For so long the preferred site must have been there without a gap.
+    /// How long the preferred site must have been continuously reachable.
     #[prost(uint32, tag = "1")]
     pub stable_seconds: u32,
-    /// How often a day at most.
+    /// Maximum failbacks per day.
     #[prost(uint32, tag = "2")]
     pub returns_max: u32,
-    /// Only between these minutes of a day, UTC; over midnight where the second is the smaller.
+    /// The allowed minutes of the day, in UTC. Wraps past midnight if the end precedes the start.
     #[prost(message, optional, tag = "3")]
     pub window: Option<Window>,
     /// The `http` or `https` URL of the site's health check; empty for none.
@@ -44,13 +44,13 @@ pub struct FailBack {
     pub is_approved_first: bool,
 }
 
-/// A part of every day.
+/// A daily time window.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Window {
-    /// From this minute on.
+    /// Start minute, inclusive.
     #[prost(uint32, tag = "1")]
     pub from: u32,
-    /// Before this one.
+    /// End minute, exclusive.
     #[prost(uint32, tag = "2")]
     pub to: u32,
 }
@@ -63,35 +63,35 @@ impl Window {
     }
 }
 
-/// What is known of the preferred site.
+/// The observed state of the preferred site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReturnFacts {
-    /// Since when it has been there.
+    /// How long it has been reachable.
     pub heard_for: Duration,
-    /// Returns within the last day, see [`returns_of_lease`].
+    /// Failbacks within the last day; see [`returns_of_lease`].
     pub returns: u32,
     /// Log entries that its replicas lack.
     pub behind: u64,
-    /// What keeps [`Gate::Workers`] or [`Gate::Health`] closed, as those who were asked say.
+    /// [`Gate::Workers`] or [`Gate::Health`], if that check failed.
     pub objection: Option<Gate>,
 }
 
-/// What keeps a hub where it is.
+/// A condition that blocks failback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gate {
     /// The policy disables failback, or the lease is at the preferred site or moving.
     Policy,
-    /// The site has not been there for long enough.
+    /// The site has not been reachable for long enough.
     Stable,
-    /// It is the wrong time of day.
+    /// The time is outside the allowed window.
     Window,
-    /// It has gone back too often today.
+    /// The daily failback limit is reached.
     Budget,
-    /// Replicas there are behind.
+    /// The site's replicas are lagging.
     Behind,
-    /// No worker there takes some of its work.
+    /// The site lacks workers for some of the hub's work.
     Workers,
-    /// The site is not to have it.
+    /// The site is drained.
     Drained,
     /// The health check does not report the site as healthy.
     Health,
@@ -115,7 +115,7 @@ impl fmt::Display for Gate {
     }
 }
 
-/// Where a hub goes back to now, or the first gate that is closed.
+/// The site to fail back to now, or the first gate that blocks failback.
 pub fn may_return<'a>(lease: &'a Lease, at: Timestamp, facts: &ReturnFacts) -> Result<&'a str, Gate> {
     let LeasePolicy { preferred, fail_back, .. } = &lease.policy;
     let (Some(site), Some(wanted), None) = (preferred, fail_back, &lease.moving) else {
@@ -140,7 +140,7 @@ fn is_approved(lease: &Lease, at: Timestamp) -> bool {
     returning.is_some_and(|proposed| !proposed.approved_by.is_empty())
 }
 
-/// Whether a hub is where it could go back from, and its policy wants that approved.
+/// Whether the hub could fail back from its current site and its policy requires approval.
 pub(super) fn waits_for_approval(lease: &Lease) -> bool {
     let LeasePolicy { preferred, fail_back, .. } = &lease.policy;
     lease.moving.is_none()
@@ -160,7 +160,7 @@ pub fn returns_of_lease(changes: &[LeaseChange], preferred: &str, at: Timestamp)
     u32::try_from(changes.iter().filter(is_one).count()).unwrap_or(u32::MAX)
 }
 
-/// Whether a policy wants nothing that contradicts itself.
+/// Whether a policy is free of contradictions.
 pub(super) fn is_consistent(policy: &LeasePolicy) -> bool {
     let Some(FailBack { stable_seconds, returns_max, window, ask, is_approved_first: _ }) = &policy.fail_back
     else {
@@ -210,7 +210,7 @@ mod tests {
         ReturnFacts { heard_for: Duration::from_secs(600), returns: 1, behind: 0, objection: None };
 
     #[test]
-    fn a_hub_goes_back_when_every_gate_is_open_and_never_before() {
+    fn failback_requires_every_gate_to_pass() {
         let (night, day) = (minute(60), minute(12 * 60));
         assert_eq!(may_return(&lease(), night, &FINE), Ok("west"));
         assert_eq!(may_return(&lease(), day, &FINE), Err(Gate::Window));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_returns_of_the_last_day_count() {
+    fn only_failbacks_of_the_last_day_count() {
         let change = |cause: LeaseCause, ended| LeaseChange {
             cause: cause.into(),
             ended: minute(ended).into(),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_contradicts_itself_is_none() {
+    fn a_contradictory_policy_is_invalid() {
         let policy = lease().policy;
         assert!(is_consistent(&policy));
         let other = |change: fn(&mut FailBack)| {

@@ -46,13 +46,13 @@ pub use record::{
 pub use unknown_writes::{RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
 pub use workers::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 
-/// Receipts that are kept of a hub, the newest.
+/// The number of most recent receipts kept per hub.
 pub const LEASE_CHANGES_MAX: usize = 100;
 /// A failback proposal expires after a day, and is then proposed again.
 const RETURN_SECONDS: u64 = 24 * 60 * 60;
 
 impl State<'_> {
-    /// A new hub is at the site that its creator says.
+    /// Grants a new hub's lease to the site that its creator specified.
     pub(super) fn first_lease(&mut self, hub: HubId, command: &CreateHub) -> Loaded<()> {
         let Some(owner) = command.owner.clone() else { return Ok(()) };
         let policy = command.policy.clone().unwrap_or_default();
@@ -198,7 +198,7 @@ impl State<'_> {
         })?))
     }
 
-    /// Why a policy may not be, if it may not. Sites that the one `before` has named are not asked about.
+    /// Why a policy is invalid, if it is. Sites already named in `before` are not checked.
     pub(super) fn complaint_about(
         &self,
         policy: &LeasePolicy,
@@ -226,7 +226,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// The lease of a hub that is there and not deleted.
+    /// The lease of a hub that exists and is not deleted.
     fn known_lease(&self, hub: u32) -> Loaded<Result<Lease, Refusal>> {
         let Some(row) = find_hub(&self.tx, HubId(hub))? else { return Ok(Err(Refusal::NotFound)) };
         if row.deleted.is_some() {
@@ -280,7 +280,7 @@ impl State<'_> {
     }
 }
 
-/// What holds where there is no record.
+/// The default lease of a hub without a record.
 fn implied(hub: HubId, since: Timestamp) -> Lease {
     Lease { hub: hub.0, epoch: 1, since: since.into(), ..Lease::default() }
 }
@@ -298,7 +298,7 @@ fn lease_of(tx: &Transaction<'_>, row: &HubRow) -> Loaded<Lease> {
 /// The lease of a hub, if there is such a hub.
 pub fn lease(rows: &WorkingSet, hub: HubId) -> Result<Option<Lease>, Needs> {
     let tx = Transaction::new(rows);
-    // A record goes with its hub, so only a hub without one is looked for among all.
+    // A record is removed with its hub, so the hubs are scanned only if there is none.
     if let Some(lease) = tx.get(&lease_key(hub))? {
         return Ok(Some(lease));
     }
@@ -313,7 +313,7 @@ pub fn leases(rows: &WorkingSet) -> Result<Vec<Lease>, Needs> {
     hubs.iter().map(|(_, bytes)| lease_of(&tx, &decode(bytes))).collect()
 }
 
-/// The newest changes of a hub's lease, the oldest of them first.
+/// The most recent changes of a hub's lease, oldest first.
 pub fn changes_of_lease(rows: &WorkingSet, hub: HubId) -> Result<Vec<LeaseChange>, Needs> {
     let kept = Transaction::new(rows).range(&Range::all(lease_changes(hub), LEASE_CHANGES_MAX))?;
     Ok(kept.iter().map(|(_, bytes)| decode(bytes)).collect())

@@ -7,12 +7,12 @@ use super::record::{Lease, LeaseCause, LeaseMove, Party};
 use crate::catalog::{Refusal, nodes};
 use crate::time::Timestamp;
 
-/// Bytes of the text that says who wants something.
+/// Size limit of the requester's name.
 const BY_BYTES_MAX: usize = 256;
 /// A reported epoch above this is implausible.
 const EPOCH_KNOWN_MAX: u64 = 1 << 62;
 
-/// The move that a command begins, in the place of another if there was one.
+/// The move that a command starts, superseding any move in progress.
 pub(super) fn next_move(
     before: Option<LeaseMove>,
     (command, app): (&MoveLease, String),
@@ -21,7 +21,7 @@ pub(super) fn next_move(
     let seconds = Duration::from_secs(command.seconds_max.into());
     let began = before.as_ref().map_or_else(|| at.into(), |before| before.began);
     match before {
-        // It goes where it went, with an epoch that every partition accepts.
+        // Keep the target, with an epoch that every partition accepts.
         Some(before) if command.cause() == LeaseCause::Renewed => LeaseMove { epoch, ..before },
         before => LeaseMove {
             epoch,
@@ -54,7 +54,7 @@ pub(super) fn app(lease: &Lease, command: &MoveLease) -> String {
     command.app.as_deref().unwrap_or(same).to_owned()
 }
 
-/// Why a lease as it is may not be moved like this, if it may not.
+/// Why the lease's current state forbids this move, if it does.
 pub(super) fn cannot_move(
     lease: &Lease,
     (command, app): (&MoveLease, &str),
@@ -99,7 +99,7 @@ pub(super) fn complaint(command: &MoveLease) -> Option<Refusal> {
     (!is_allowed).then_some(Refusal::LeaseInvalid)
 }
 
-/// Empty, or a name: a hub that names none is every app's.
+/// A valid name, or empty for any app.
 pub(in crate::catalog) fn is_app(app: &str) -> bool {
     app.is_empty() || nodes::is_node_name(app)
 }

@@ -10,15 +10,15 @@ use crate::catalog::{Refusal, State, nodes};
 use crate::id::HubId;
 use crate::rows::Loaded;
 
-/// Activities that a policy names.
+/// Maximum activities in a policy.
 const ACTIVITIES_MAX: usize = 256;
-/// Workers that it trusts, and sites that it closes.
+/// Maximum worker grants, and maximum drained sites.
 const PARTIES_MAX: usize = 64;
 /// Allowed failure timeouts: long enough to ride out a reconnect, and at most ten minutes.
 const SILENCE_MS: std::ops::RangeInclusive<u32> = 1_000..=600_000;
 
 impl Lease {
-    /// As it is when its hub is brought back and kept from these sites; `None`: it is kept from them already.
+    /// The lease of an undeleted hub with these sites drained; `None` if they already are.
     pub fn kept_from(&self, sites: &[String]) -> Option<Self> {
         let drained: BTreeSet<&String> = self.policy.drained.iter().chain(sites).collect();
         let policy = LeasePolicy { drained: drained.into_iter().cloned().collect(), ..self.policy.clone() };
@@ -28,7 +28,7 @@ impl Lease {
 }
 
 impl State<'_> {
-    /// Keeps a hub that is brought back from some more sites, or says why not.
+    /// Drains additional sites for an undeleted hub, or returns a refusal.
     pub(in crate::catalog) fn keep_from(
         &mut self,
         hub: &HubRow,
@@ -43,7 +43,7 @@ impl State<'_> {
 }
 
 impl LeasePolicy {
-    /// The part for which it cannot be kept, if there is one.
+    /// The name of the first invalid part, if any.
     pub fn flaw(&self) -> Option<&'static str> {
         let parts = [
             ("ownership", Ownership::try_from(self.ownership).is_ok()),
@@ -60,7 +60,7 @@ impl LeasePolicy {
         parts.into_iter().find_map(|(part, is_allowed)| (!is_allowed).then_some(part))
     }
 
-    /// The sites that it gives the hub or some of its work, and that the policy `before` has not: each needs a node that
+    /// The sites to which this policy, but not `before`, assigns the hub or some of its work. Each needs a node that
     /// can lead.
     pub fn sites_beyond<'a>(&'a self, before: Option<&'a Self>) -> impl Iterator<Item = &'a str> {
         self.sites().filter(move |site| before.is_none_or(|before| before.sites().all(|old| old != *site)))
@@ -80,7 +80,7 @@ fn has_activities(policy: &LeasePolicy) -> bool {
         && policy.activities.iter().all(|place| PlaceRule::try_from(place.rule).is_ok())
 }
 
-/// Trust without a name would be trust in everybody.
+/// A grant that names nothing would trust every worker.
 fn names_somebody(grant: &WorkerGrant) -> bool {
     let WorkerGrant { site, app } = grant;
     nodes::is_site(site) && moves::is_app(app) && (!site.is_empty() || !app.is_empty())

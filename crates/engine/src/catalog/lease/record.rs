@@ -13,12 +13,12 @@ use crate::partition::command::Moment;
 use crate::rows::Row;
 use crate::time::Timestamp;
 
-/// A site, and the app whose workers there are meant; empty: those of every app.
+/// A site and an app, which together select workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Party<'a> {
     /// The site.
     pub site: &'a str,
-    /// The app.
+    /// Empty for any app.
     pub app: &'a str,
 }
 
@@ -33,13 +33,13 @@ impl fmt::Display for Party<'_> {
     }
 }
 
-/// The app lease of one hub: the site and the app whose workers bring it forward.
+/// A hub's app lease: the site and app whose workers run it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Lease {
     /// The task hub's id.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
-    /// The epoch that was granted last, from 1 on.
+    /// The last granted epoch, starting at 1.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     /// The site that it was granted to.
@@ -57,16 +57,16 @@ pub struct Lease {
     /// The move in progress, during which partitions may have either owner.
     #[prost(message, optional, tag = "7")]
     pub moving: Option<LeaseMove>,
-    /// What the hub's operators want.
+    /// The operator-defined policy.
     #[prost(message, required, tag = "8")]
     pub policy: LeasePolicy,
-    /// How often any of this was changed; 0: never.
+    /// Counts changes of this record, starting at 0.
     #[prost(uint64, tag = "9")]
     pub version: u64,
     /// Since when the owner's site has been unreachable with no eligible replacement.
     #[prost(message, optional, tag = "10")]
     pub unowned_since: Option<Moment>,
-    /// The app that it was granted to; empty: workers of every app are given work.
+    /// The owner app. If empty, workers of any app receive work.
     #[prost(string, tag = "11")]
     pub app: String,
     /// A failback that has passed every gate except approval.
@@ -83,18 +83,18 @@ pub struct Lease {
 impl Row for Lease {}
 
 impl Lease {
-    /// Who owns the hub.
+    /// The hub's owner.
     pub fn party(&self) -> Party<'_> {
         Party { site: &self.owner, app: &self.app }
     }
 
-    /// The epoch that was given last, and to whom: no epoch is ever given to two.
+    /// The last issued epoch and its holder. No epoch is issued to two parties.
     pub fn given(&self) -> (u64, Party<'_>) {
         let here = (self.epoch, self.party());
         self.moving.as_ref().map_or(here, |moving| (moving.epoch, moving.party()))
     }
 
-    /// Whether workers who are not the owner's may run some of the hub's activities, as the policy says.
+    /// Whether the policy lets these non-owner workers run some of the hub's activities.
     pub fn runs_activities(&self, site: &str, app: &str) -> bool {
         let LeasePolicy { elsewhere, activities, grants, .. } = &self.policy;
         let may_be_there = |place: &ActivityPlace| match place.rule() {
@@ -121,10 +121,10 @@ impl Lease {
 /// A failback proposed for approval.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseReturn {
-    /// Since when it waits.
+    /// When it was proposed.
     #[prost(message, required, tag = "1")]
     pub since: Moment,
-    /// From then on neither the proposal nor an approval of it counts.
+    /// When the proposal and any approval of it expire.
     #[prost(message, required, tag = "2")]
     pub expires: Moment,
     /// The approver; empty if not yet approved.
@@ -133,7 +133,7 @@ pub struct LeaseReturn {
 }
 
 impl LeaseReturn {
-    /// Whether it still counts.
+    /// Whether it has not expired.
     pub fn is_open(&self, at: Timestamp) -> bool {
         at < Timestamp::from(self.expires)
     }
@@ -142,7 +142,7 @@ impl LeaseReturn {
 /// A lease move in progress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseMove {
-    /// The epoch that it brings; higher than any before.
+    /// The new epoch, higher than all earlier ones.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
     /// The target site, which is the owner's after an abort.
@@ -172,7 +172,7 @@ pub struct LeaseMove {
 }
 
 impl LeaseMove {
-    /// Where it goes.
+    /// The move's target.
     pub fn party(&self) -> Party<'_> {
         Party { site: &self.to, app: &self.app }
     }
@@ -181,16 +181,16 @@ impl LeaseMove {
 /// The receipt of a lease grant.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseChange {
-    /// The epoch from then on.
+    /// The new epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// The epoch until then.
+    /// The previous epoch.
     #[prost(uint64, tag = "2")]
     pub epoch_before: u64,
-    /// The owner until then.
+    /// The previous owner.
     #[prost(string, tag = "3")]
     pub from: String,
-    /// The owner from then on.
+    /// The new owner.
     #[prost(string, tag = "4")]
     pub to: String,
     /// Why the lease changed.
@@ -211,10 +211,10 @@ pub struct LeaseChange {
     /// See `GrantLease::pause_ms`.
     #[prost(uint64, optional, tag = "10")]
     pub pause_ms: Option<u64>,
-    /// The app that owned it until then.
+    /// The previous owner app.
     #[prost(string, tag = "11")]
     pub from_app: String,
-    /// The app that owns it from then on.
+    /// The new owner app.
     #[prost(string, tag = "12")]
     pub to_app: String,
     /// See `GrantLease::open`.
@@ -234,12 +234,12 @@ pub struct LeaseChange {
 impl Row for LeaseChange {}
 
 impl LeaseChange {
-    /// The owner until then.
+    /// The previous owner.
     pub fn before(&self) -> Party<'_> {
         Party { site: &self.from, app: &self.from_app }
     }
 
-    /// The owner from then on.
+    /// The new owner.
     pub fn after(&self) -> Party<'_> {
         Party { site: &self.to, app: &self.to_app }
     }
@@ -257,42 +257,42 @@ pub enum LeaseCause {
     TakeOver = 2,
     /// A caller released the lease from its owner.
     Release = 3,
-    /// The owner's site was gone.
+    /// The owner site was down.
     Failover = 4,
-    /// The site that the hub prefers was fine again.
+    /// The preferred site recovered.
     FailBack = 5,
     /// A caller aborted the move, returning the lease to its owner.
     GivenUp = 6,
-    /// The move took too long: back to the owner.
+    /// The move timed out, returning the lease to its owner.
     Expired = 7,
-    /// The owner stays, with an epoch that every partition accepts: where the hub is older than leases,
-    /// or partitions know a higher epoch than a catalog that was restored.
+    /// The owner keeps the lease, with an epoch that every partition accepts. Used if the hub predates leases, or
+    /// partitions have a higher epoch than a restored catalog.
     Renewed = 8,
 }
 
-/// What a hub's operators want of its lease.
+/// The operator-defined policy for a hub's lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeasePolicy {
     /// The site where the hub should be if there is a choice.
     #[prost(string, optional, tag = "1")]
     pub preferred: Option<String>,
-    /// Whose workers are given work.
+    /// Which workers receive work.
     #[prost(enumeration = "Ownership", tag = "2")]
     pub ownership: i32,
     /// Automatic failover is paused until this time.
     #[prost(message, optional, tag = "3")]
     pub failover_paused_until: Option<Moment>,
-    /// Names of activities that run at every site; `*`: all. What earlier versions wrote; now they are among
+    /// Names of activities that run at every site; `*` for all. Written by earlier versions; superseded by
     /// `activities`.
     #[prost(string, repeated, tag = "4")]
     pub elsewhere: Vec<String>,
     /// The automatic failback policy; disabled if absent.
     #[prost(message, optional, tag = "5")]
     pub fail_back: Option<FailBack>,
-    /// What becomes of a worker that comes while another app owns the hub.
+    /// How workers of a non-owner app are treated.
     #[prost(enumeration = "OtherApps", tag = "6")]
     pub other_apps: i32,
-    /// Where activities run that do not only run at the owner's site.
+    /// Rules for activities that may run outside the owner site.
     #[prost(message, repeated, tag = "7")]
     pub activities: Vec<ActivityPlace>,
     /// Workers that may run activities away from the owner's site, where `activities` lets them.
@@ -301,7 +301,7 @@ pub struct LeasePolicy {
     /// Sites that may not receive the lease until an operator allows it.
     #[prost(string, repeated, tag = "9")]
     pub drained: Vec<String>,
-    /// Milliseconds of silence after which its site counts as gone; 0: what each node's settings say.
+    /// The failure timeout of the owner site; 0 uses each node's setting.
     #[prost(uint32, tag = "10")]
     pub silence_ms: u32,
     /// Whether the hub fails over when its owner has no workers. Absent, and so off, for a hub from before edition 5.
@@ -312,16 +312,16 @@ pub struct LeasePolicy {
 /// Workers that are trusted with activities away from the owner's site.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct WorkerGrant {
-    /// Those at this site; empty: at every site.
+    /// The workers' site; empty for any.
     #[prost(string, tag = "1")]
     pub site: String,
-    /// Those of this app; empty: of every app that may have the hub's work at all.
+    /// The workers' app; empty for any app that is eligible for the hub's work.
     #[prost(string, tag = "2")]
     pub app: String,
 }
 
 impl WorkerGrant {
-    /// Whether a worker of this site and app is meant.
+    /// Whether the grant covers a worker of this site and app.
     pub fn includes(&self, site: &str, app: &str) -> bool {
         (self.site.is_empty() || self.site == site) && (self.app.is_empty() || self.app == app)
     }
@@ -330,13 +330,13 @@ impl WorkerGrant {
 /// Where activities of one name run.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ActivityPlace {
-    /// Their name; `*`: every one that is not named.
+    /// The activity name, or `*` for all activities without their own rule.
     #[prost(string, tag = "1")]
     pub activity: String,
-    /// By which rule.
+    /// A [`PlaceRule`].
     #[prost(enumeration = "PlaceRule", tag = "2")]
     pub rule: i32,
-    /// The site, where the rule needs one.
+    /// The site, if the rule needs one.
     #[prost(string, tag = "3")]
     pub site: String,
 }
@@ -351,17 +351,17 @@ pub enum PlaceRule {
     PreferOwner = 1,
     /// At every site.
     EverySite = 2,
-    /// At one site, whoever owns the hub.
+    /// At one fixed site, regardless of the owner.
     OneSite = 3,
 }
 
 impl LeasePolicy {
-    /// Whether the workers of every site are given work, whoever owns the hub.
+    /// Whether workers at every site receive work, regardless of the owner.
     pub fn is_every_sites(&self) -> bool {
         self.ownership() == Ownership::EverySite
     }
 
-    /// Whether it says anything that nodes of edition 1 would not keep.
+    /// Whether it has settings that edition 1 nodes would drop.
     pub(crate) fn is_of_edition_2(&self) -> bool {
         let is_gated = |wanted: &FailBack| wanted.is_approved_first || !wanted.ask.is_empty();
         self.silence_ms > 0
@@ -375,12 +375,12 @@ impl LeasePolicy {
         self.failover_paused_until.is_none_or(|until| Timestamp::from(until) <= at)
     }
 
-    /// After how long a silence its site counts as gone, where it says so.
+    /// The failure timeout of the owner site, if the policy sets one.
     pub fn silence_max(&self) -> Option<Duration> {
         (self.silence_ms > 0).then(|| Duration::from_millis(self.silence_ms.into()))
     }
 
-    /// Where activities of this name run, and at which site where the rule names one.
+    /// The rule for activities of this name, and its site if it has one.
     pub fn place_of(&self, activity: &str) -> (PlaceRule, &str) {
         let named = |name: &str| self.activities.iter().find(|place| place.activity == name);
         if let Some(place) = named(activity).or_else(|| named("*")) {
@@ -391,22 +391,22 @@ impl LeasePolicy {
     }
 }
 
-/// What becomes of workers of other apps than the one that owns a hub. They get no work either way.
+/// How workers of a non-owner app are treated. They receive no work either way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum OtherApps {
-    /// They are refused, and told why.
+    /// They are rejected with a reason.
     Refused = 0,
     /// They are connected and wait, so that the hub can be handed over to them.
     StandBy = 1,
 }
 
-/// Whose workers are given a hub's work.
+/// Which workers receive a hub's work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Ownership {
-    /// Those of the site and the app that own it.
+    /// Only workers of the owner site and app.
     OneSite = 0,
-    /// Those of every site and app, as if there were no lease.
+    /// Workers of every site and app, as if there were no lease.
     EverySite = 1,
 }

@@ -15,7 +15,7 @@ pub const FOLLOW_WORKERS_SINCE: u32 = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum MoveReason {
-    /// The cause says it all.
+    /// No further detail.
     Unspecified = 0,
     /// An operator skipped the preflight checks.
     Forced = 1,

@@ -12,10 +12,10 @@ use crate::catalog::{NodeState, NodeView, PlacementPolicy};
 use crate::id::NodeId;
 use crate::mutants;
 
-/// What is looked for.
+/// The requirements of a search.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sought<'a> {
-    /// The loss of one of its domains is to be survived.
+    /// The level at which the loss of one domain must be tolerated.
     pub(super) level: Level,
     pub(super) target: usize,
     /// With fewer nodes than this nothing is moved.
@@ -30,7 +30,7 @@ impl<'a> Sought<'a> {
     }
 }
 
-/// What a choice costs; the first difference decides.
+/// The cost of a choice, compared lexicographically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cost {
     pub(super) hard: Hard,
@@ -38,23 +38,22 @@ pub(super) struct Cost {
     load: usize,
 }
 
-/// What a choice lacks by the hard rules.
+/// A choice's violations of the hard rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hard {
-    /// Witnesses for which nothing more is survived: the next two rules do not hold all the same, or it is one
-    /// of two replicas.
+    /// Witnesses that add no fault tolerance: one of the next two rules fails anyway, or there are only two replicas.
     idle_witnesses: usize,
-    /// Replicas too many in domains of the level to survive, for the others to be a majority.
+    /// Excess replicas in domains whose loss must leave a quorum.
     pub(super) majority: usize,
-    /// Replicas too many in sites, for none to have a majority.
+    /// Excess replicas in sites, none of which should hold a quorum.
     pub(super) site: usize,
-    /// Witnesses: without one there is one copy more.
+    /// A witness costs one copy of the rows.
     witnesses: usize,
-    /// Pairs of replicas in one domain, for each level from the outside in: least where the spread is even.
+    /// Pairs of replicas that share a domain, per level, outermost first. An even spread minimises it.
     spread: [usize; LEVELS_MAX],
-    /// No replica is where leaders are preferred. It is worth a move, and gives way to all above.
+    /// No replica is in the preferred leader domain. This justifies a move, but ranks below the fields above.
     lacks_preferred: bool,
-    /// Pairs of seeds in one upgrade domain. For the replicas of a hub that is not worth a move.
+    /// Pairs of seed nodes that share an upgrade domain. For a hub's replicas, this justifies no move.
     seed_upgrades: usize,
 }
 
@@ -66,11 +65,11 @@ struct Candidate<'a> {
     load: u32,
 }
 
-/// All that the rules see of a node. Two nodes of one place differ only in what they hold.
+/// The node attributes that the rules use. Nodes with the same place differ only in the replicas that they hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     levels: [usize; LEVELS_MAX],
-    /// `None`: single nodes are to be survived, and each has one replica at most.
+    /// `None` if only node loss must be tolerated, since a node has at most one replica.
     survive: Option<usize>,
     site: Option<usize>,
     upgrade: Option<usize>,
@@ -81,21 +80,21 @@ struct Place {
 /// The nodes to choose from, and how many to choose.
 #[derive(Debug)]
 pub(super) struct Field<'a> {
-    /// Invariant: nodes of one place stand together, the best first.
+    /// Invariant: nodes with the same place are adjacent, best first.
     candidates: Vec<Candidate<'a>>,
     level: Level,
-    /// How many names the longest path has.
+    /// Segments in the longest path.
     depth: usize,
     target: usize,
-    /// As many as the target, or as there are.
+    /// The target, capped by the available nodes.
     count: usize,
     min: usize,
     kept: usize,
     is_catalog: bool,
     silent: BTreeSet<NodeId>,
-    /// Active nodes that are no candidates, and why.
+    /// Active nodes that are ineligible, and why.
     barred: BTreeMap<NodeId, &'static str>,
-    /// Where leaders are preferred.
+    /// Nodes in the preferred leader domain.
     preferred: BTreeSet<NodeId>,
 }
 
@@ -113,7 +112,7 @@ impl<'a> Field<'a> {
                 continue;
             }
             preferred.extend(policy.filter(|policy| policy.prefers(node)).map(|_| node.id));
-            // Kinds of names are numbered so that none is taken for another's.
+            // The kind keeps equal names of different kinds distinct.
             let mut number = |kind: usize, name: &'a str| {
                 let next = names.len();
                 *names.entry((kind, name)).or_insert(next)
@@ -167,7 +166,7 @@ impl<'a> Field<'a> {
         self
     }
 
-    /// Without these, unless they are chosen already.
+    /// Excludes these nodes, unless they are already chosen.
     pub(super) fn without(mut self, nodes: &[NodeId]) -> Self {
         self.candidates.retain(|it| it.is_kept || !nodes.contains(&it.node.id));
         self
@@ -192,27 +191,27 @@ impl<'a> Field<'a> {
         self.candidates.len()
     }
 
-    /// How many of them could be chosen together.
+    /// How many candidates can be chosen together.
     pub(super) fn usable(&self) -> usize {
         usable(&self.candidates)
     }
 
-    /// How many are to be chosen.
+    /// How many nodes to choose.
     pub(super) fn count(&self) -> usize {
         self.count
     }
 
-    /// Whether there are as many nodes as it needs at least.
+    /// Whether there are enough nodes for the minimum replica count.
     pub(super) fn is_enough(&self) -> bool {
         self.usable() >= self.min
     }
 
-    /// How many there should be, if there were enough nodes.
+    /// The replica count, given enough nodes.
     pub(super) fn target(&self) -> usize {
         self.target
     }
 
-    /// Where all nodes are in one domain of the level to survive: its name, and one of them.
+    /// If all nodes share one domain at the tolerated level, returns its name and one of its nodes.
     pub(super) fn only_domain(&self) -> Option<(&str, &str)> {
         let first = self.candidates.first()?;
         let is_alone = match first.place.survive {
@@ -222,13 +221,13 @@ impl<'a> Field<'a> {
         is_alone.then(|| (self.level.domain(first.node), first.node.name.as_str()))
     }
 
-    /// The candidates that are these nodes.
+    /// Maps node ids to candidate indexes.
     pub(super) fn places(&self, nodes: &[NodeId]) -> Vec<usize> {
         let is_meant = |candidate: &Candidate<'_>| nodes.contains(&candidate.node.id);
         (0..self.len()).filter(|at| self.candidates.get(*at).is_some_and(is_meant)).collect()
     }
 
-    /// The nodes that these candidates are, in order of their numbers.
+    /// Maps candidate indexes to sorted node ids.
     pub(super) fn nodes(&self, chosen: &[usize]) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.of(chosen).map(|candidate| candidate.node.id).collect();
         nodes.sort_unstable();
@@ -249,7 +248,7 @@ impl<'a> Field<'a> {
         chosen
     }
 
-    /// With one more, where it costs least.
+    /// Adds the cheapest candidate.
     pub(super) fn added(&self, chosen: &[usize]) -> Option<Vec<usize>> {
         let with = |at| chosen.iter().copied().chain([at]).collect::<Vec<usize>>();
         self.open(chosen).map(with).min_by_key(|next| self.cost(next))
@@ -261,11 +260,11 @@ impl<'a> Field<'a> {
         chosen.iter().map(|out| without(chosen, *out)).min_by_key(|next| (silent(next), self.cost(next)))
     }
 
-    /// With one exchanged for another, where that is cheapest and cheaper than before.
+    /// Applies the best single swap, if it lowers the cost.
     pub(super) fn exchanged(&self, chosen: &[usize]) -> Option<Vec<usize>> {
         let best = chosen.iter().filter_map(|out| {
             let rest = without(chosen, *out);
-            // Without what goes out the one that comes in may be it again, at the same cost.
+            // This may add the removed candidate back, at the same cost.
             self.added(&rest)
         });
         let best = best.min_by_key(|next| self.cost(next))?;
@@ -319,7 +318,7 @@ impl<'a> Field<'a> {
         pairs(&self.runs(chosen, |place| place.upgrade))
     }
 
-    /// How many of the chosen are in each domain, of those that are in one.
+    /// Counts the chosen nodes per domain, ignoring those without one.
     fn runs(&self, chosen: &[usize], domain: impl Fn(&Place) -> Option<usize>) -> Vec<usize> {
         let mut names: Vec<usize> =
             self.of(chosen).filter_map(|candidate| domain(&candidate.place)).collect();
@@ -331,7 +330,7 @@ impl<'a> Field<'a> {
         self.of(chosen).any(|candidate| candidate.place.is_witness)
     }
 
-    /// Candidates that are not chosen, of each place only the best, and no second witness.
+    /// The best unchosen candidate of each place, excluding a second witness.
     pub(super) fn open(&self, chosen: &[usize]) -> impl Iterator<Item = usize> {
         let place = |at: usize| self.candidates.get(at).map(|candidate| candidate.place);
         let has_witness = self.has_witness(chosen);
@@ -346,8 +345,8 @@ impl<'a> Field<'a> {
         chosen.iter().filter_map(|at| self.candidates.get(*at))
     }
 
-    /// How much less a node holds than another, as far as one replica may be moved for it. From one that
-    /// is over its unreserved capacity any move is a relief, and no move into a reserve is.
+    /// The load benefit of moving one replica. Leaving a node that exceeds its unreserved capacity always helps, and
+    /// moving into a reserve never does.
     pub(super) fn relief(&self, out: usize, into: usize) -> u32 {
         let load = |at: usize| self.candidates.get(at).map_or(0, |candidate| candidate.load);
         let limit = |at: usize| self.candidates.get(at).and_then(|it| it.node.unreserved_capacity());
@@ -360,13 +359,12 @@ impl<'a> Field<'a> {
     }
 }
 
-/// How many candidates could be chosen together: of witnesses one, where others are a majority without it.
+/// How many candidates can be chosen together. At most one witness counts, and only if the others form a quorum.
 fn usable(candidates: &[Candidate<'_>]) -> usize {
     let with_rows = candidates.iter().filter(|candidate| !candidate.place.is_witness).count();
     with_rows + usize::from(with_rows > 1 && with_rows < candidates.len())
 }
 
-/// All but one.
 pub(super) fn without(chosen: &[usize], out: usize) -> Vec<usize> {
     chosen.iter().copied().filter(|at| *at != out).collect()
 }

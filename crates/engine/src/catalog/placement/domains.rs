@@ -8,10 +8,10 @@ use std::fmt;
 
 use crate::catalog::{NodeState, NodeView, Survive};
 
-/// Levels that are looked at: as many as a path may have.
+/// The maximum depth of a path.
 pub(super) const LEVELS_MAX: usize = 8;
 
-/// What may be lost at once.
+/// A unit of failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// One node.
@@ -23,7 +23,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// What a hub wants to survive the loss of.
+    /// The level whose loss a hub must tolerate.
     pub fn of(survive: Survive) -> Self {
         match survive {
             Survive::Host => Self::Host,
@@ -55,13 +55,13 @@ impl fmt::Display for Level {
     }
 }
 
-/// The first `depth` names of a path, or all of it where it has fewer.
+/// The first `depth` segments of a path, or all of a shorter one.
 pub(super) fn prefix(path: &str, depth: usize) -> &str {
     let end = path.match_indices('/').nth(depth).map_or(path.len(), |(at, _)| at);
     path.get(..end).unwrap_or(path)
 }
 
-/// How many names the longest path has.
+/// Segments in the longest path.
 pub(super) fn depth(nodes: &[NodeView]) -> usize {
     nodes.iter().map(|node| node.fault_domain.matches('/').count()).max().unwrap_or(0).min(LEVELS_MAX)
 }
@@ -72,14 +72,14 @@ pub(super) fn count(nodes: &[NodeView], level: Level) -> usize {
     active.map(|node| level.domain(node)).collect::<BTreeSet<&str>>().len()
 }
 
-/// The one fault domain that several nodes all say they are in, with its level. Nodes that say nothing may be anywhere.
+/// The level and name of the fault domain that all of several nodes declare. Nodes that declare none may be anywhere.
 pub fn only_named(nodes: &[NodeView]) -> Option<(Level, &str)> {
     let (first, others) = nodes.split_first()?;
     let is_shared = !others.is_empty() && others.iter().all(|node| node.fault_domain == first.fault_domain);
     (is_shared && !first.fault_domain.is_empty()).then(|| (Level::Domain(depth(nodes)), &*first.fault_domain))
 }
 
-/// The level of a fault domain that has all nodes, where they say so or a hub is to survive its loss.
+/// The level of a fault domain that contains all nodes, if they declare it or a hub must tolerate its loss.
 pub fn all_in_one(nodes: &[NodeView], survive: Survive) -> Option<Level> {
     let wanted = Some(Level::of(survive)).filter(|level| *level != Level::Host && count(nodes, *level) <= 1);
     wanted.or_else(|| Some(only_named(nodes)?.0))

@@ -42,7 +42,7 @@ pub struct GroupTolerance {
 /// The impact of losing domains at one level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LevelTolerance {
-    /// Which level.
+    /// The analysed level.
     pub level: Level,
     /// The impact of losing each domain alone.
     pub domains: Vec<DomainLoss>,

@@ -15,22 +15,22 @@ use crate::id::{HubId, NodeId};
 /// Load balancing moves one in this many of a hub's leaders at a time.
 const ONE_IN: usize = 8;
 
-/// What is known of leaders, and of those who could be.
+/// The current leaders and the state of the candidates.
 #[derive(Debug, Clone, Default)]
 pub struct Leadership {
-    /// Who leads.
+    /// Each group's current leader.
     pub leaders: BTreeMap<Group, NodeId>,
     /// Eligible nodes: reachable and not leaving.
     pub fit: BTreeSet<NodeId>,
-    /// Nodes whose disk or links are slow: a leader answers nothing before its own disk and another node have it.
+    /// Nodes with a slow disk or links. A leader replies only after its own disk and another node have the entry.
     pub slow: BTreeSet<NodeId>,
-    /// The nodes at the site that owns a hub, where that matters.
+    /// The nodes at each hub's owner site, if that site matters.
     pub at_owner: BTreeMap<HubId, BTreeSet<NodeId>>,
     /// The nodes in the domain where a hub prefers its leaders.
     pub preferred: BTreeMap<HubId, BTreeSet<NodeId>>,
-    /// Where a person wants a partition to be led.
+    /// Leaders pinned by an operator.
     pub held: BTreeMap<Group, NodeId>,
-    /// Leaders may be evened out: none has moved for a while.
+    /// Balancing is allowed, because no leader has moved recently.
     pub is_calm: bool,
 }
 
@@ -45,7 +45,7 @@ pub struct HandOver {
     pub to: NodeId,
 }
 
-/// How many partitions each node leads: of one hub, and of all.
+/// How many partitions each node leads, per hub and in total.
 #[derive(Debug, Default)]
 struct Led(BTreeMap<(Option<HubId>, NodeId), usize>);
 
@@ -68,7 +68,7 @@ impl Led {
         self.add(step.group.0, step.to);
     }
 
-    /// How much more even it gets; `None`: it does not. The hub comes before everything together.
+    /// The improvement in balance, or `None`. Balance within the hub outranks overall balance.
     fn gain(&self, HandOver { group: (hub, _), from, to }: HandOver) -> Option<(usize, usize)> {
         let ((from_hub, from_all), (to_hub, to_all)) = (self.of(hub, from), self.of(hub, to));
         let of_hub = from_hub.checked_sub(to_hub + 1)?;
@@ -113,7 +113,7 @@ impl Leadership {
         steps
     }
 
-    /// The next steps that make the leaders of one hub's partitions more even.
+    /// The next transfers that balance one hub's leaders.
     fn even_out(&self, placements: &[&PlacementView], led: &mut Led) -> Vec<HandOver> {
         let mut ways: Vec<HandOver> = placements.iter().flat_map(|placement| self.ways(placement)).collect();
         let best = || {
@@ -126,7 +126,7 @@ impl Leadership {
         std::iter::from_fn(best).take(placements.len().div_ceil(ONE_IN)).collect()
     }
 
-    /// The nodes one of which should lead a partition; none where no replica can.
+    /// The preferred leader candidates of a partition; empty if no replica can lead.
     fn choices(&self, placement: &PlacementView) -> BTreeSet<NodeId> {
         let replicas = placement.replicas.iter().filter(|replica| !replica.is_witness());
         let replicas = replicas.map(|replica| replica.node);
@@ -143,14 +143,14 @@ impl Leadership {
             .fold(fit, |fit, wanted| if fit.is_disjoint(wanted) { fit } else { &fit & wanted })
     }
 
-    /// The nodes that can commit for a partition without the slow ones. Where they are too few, any leader would wait.
+    /// The nodes that can commit for a partition without the slow ones. If they are too few, any leader would wait.
     fn quick_majority(&self, placement: &PlacementView) -> Option<BTreeSet<NodeId>> {
         let nodes = placement.replicas.iter().map(|replica| replica.node);
         let quick: BTreeSet<NodeId> = nodes.filter(|node| !self.slow.contains(node)).collect();
         (2 * quick.len() > placement.replicas.len()).then_some(quick)
     }
 
-    /// To whom a partition could be handed over.
+    /// The possible leadership transfers of a partition.
     fn ways(&self, placement: &PlacementView) -> Vec<HandOver> {
         let group = (placement.hub, placement.partition);
         let Some(from) = self.leaders.get(&group).copied() else { return Vec::new() };
@@ -167,7 +167,7 @@ mod tests {
     use crate::catalog::placement::tests::{Dice, ids, placement};
     use crate::id::PartitionId;
 
-    /// Two hubs with random replicas, led by random ones of them.
+    /// Two hubs with random replicas and leaders.
     fn random(dice: &mut Dice, nodes: u64, partitions: u32) -> (Vec<PlacementView>, Leadership) {
         let all: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         let mut placements = Vec::new();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_overs_come_to_an_end_with_leaders_where_they_are_wanted() {
+    fn transfers_terminate_with_leaders_on_preferred_nodes() {
         for seed in 0..2_000 {
             let mut dice = Dice(seed);
             let (nodes, partitions) = (1 + dice.below(7), 1 + dice.below(12));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_that_are_all_on_one_node_are_evened_out_one_at_a_time() {
+    fn leaders_on_one_node_are_rebalanced_one_at_a_time() {
         let placements: Vec<PlacementView> = (0..8).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
         let groups = placements.iter().map(|placement| (placement.hub, placement.partition));
         let mut leadership = Leadership {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_comes_back_has_its_share_of_many_leaders_after_three_rounds() {
+    fn a_returning_node_regains_its_share_of_leaders_in_three_rounds() {
         let placements: Vec<PlacementView> = (0..300).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
         let groups = placements.iter().map(|placement| (placement.hub, placement.partition));
         let mut leadership = Leadership {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_that_is_preferred_leads_only_where_most_are_slow_or_a_person_wants_it() {
+    fn a_slow_preferred_node_leads_only_if_pinned_or_most_nodes_are_slow() {
         let placed = placement(1, 0, &ids(&[1, 2, 3]));
         let choices = |slow: &[u64], held: Option<u64>| {
             let leadership = Leadership {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_catalog_leaves_only_a_slow_node_and_only_for_a_quick_majority() {
+    fn the_catalog_leader_moves_only_from_a_slow_node_to_a_fast_quorum() {
         for (slow, leader) in [(&[][..], 1), (&[1], 2), (&[1, 2], 1)] {
             let group = (CATALOG, PartitionId(0));
             let mut leadership = Leadership {

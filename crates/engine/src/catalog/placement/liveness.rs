@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_replaced_when_nobody_has_heard_it_for_long_enough() {
+    fn an_unresponsive_node_is_replaced_after_the_timeout() {
         let mut listener = Listener::new();
         assert_eq!(listener.look(0..100, &[]), []);
         assert_eq!(listener.look(100..160, &[4]), []);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_heard_between_two_looks_is_not_taken_for_silent_all_the_time() {
+    fn contact_between_observations_resets_the_timeout() {
         let mut listener = Listener::new();
         assert_eq!(listener.look(0..50, &[4]), []);
         listener.0.ends(NodeId(4));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_replaced_while_half_or_more_are_silent_nor_for_the_time_of_that() {
+    fn the_timeout_does_not_run_while_half_of_the_nodes_are_unresponsive() {
         let mut listener = Listener::new();
         assert_eq!(listener.look(0..1_000, &[3, 4, 5]), []);
         assert_eq!(listener.0.absent(AFTER).nodes.get(&NodeId(3)).map(|it| it.replaced_at), Some(None));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn who_did_not_look_for_a_while_counts_anew() {
+    fn a_gap_in_observations_restarts_the_timeout() {
         let mut listener = Listener::new();
         assert_eq!(listener.look(0..50, &[4]), []);
         assert_eq!(listener.look(500..559, &[4]), []);

@@ -40,18 +40,18 @@ pub use moves::{
 };
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
 
-/// Voters of the catalog at most: more make its commits slower and its majority no safer.
+/// Maximum catalog voters. More slow its commits without making the quorum safer.
 const SEEDS_MAX: usize = 9;
-/// With fewer nodes than this the catalog has one voter: of two, both would be needed.
+/// With fewer nodes the catalog has one voter, because two tolerate no failure.
 const SEEDS_MIN: usize = 3;
 
 /// Minimum nodes for replication, because two replicas tolerate no failure.
 const THIRD: usize = 3;
 
-/// What a partition should have.
+/// A partition's placement requirements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requirements<'a> {
-    /// Which loss it is to survive.
+    /// The failure level to tolerate.
     pub survive: Survive,
     /// The replica count, if there are enough nodes.
     pub target: usize,
@@ -59,12 +59,12 @@ pub struct Requirements<'a> {
     pub min: usize,
     /// The operator accepts a single domain at the level to survive.
     pub one_domain_is_fine: bool,
-    /// Where it may be.
+    /// Constraints on fault domains.
     pub policy: &'a PlacementPolicy,
 }
 
 impl<'a> Requirements<'a> {
-    /// What a hub wants for its partitions.
+    /// The requirements of a hub's partitions.
     pub fn of(hub: &'a HubView) -> Self {
         let count = |number| usize::try_from(number).unwrap_or(usize::MAX);
         Self {
@@ -76,7 +76,7 @@ impl<'a> Requirements<'a> {
         }
     }
 
-    /// No hub goes on without most seeds: they are to survive the greatest loss that any hub is to.
+    /// Every hub depends on a quorum of seed nodes, so they must tolerate the largest failure that any hub must.
     pub(crate) fn of_seeds(hubs: &[HubView]) -> Option<Self> {
         let is_wanted =
             |survive: &Survive| hubs.iter().any(|hub| hub.deleted.is_none() && hub.survive == *survive);
@@ -106,14 +106,14 @@ pub fn loads(placements: &[PlacementView]) -> Loads {
 /// Where a partition's replicas should be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placed {
-    /// On these nodes, in order of their numbers.
+    /// The chosen nodes, in id order.
     pub nodes: Vec<NodeId>,
-    /// What this layout does not give.
+    /// The requirements that this layout misses.
     pub warnings: Vec<Warning>,
 }
 
-/// Chooses the nodes for one partition whose replicas are on `now`, or says why it cannot be placed.
-/// `loads` are those without this partition.
+/// Chooses the nodes for one partition whose replicas are on `now`, or explains why it cannot be placed. `loads` must
+/// exclude this partition.
 pub fn place(
     nodes: &[NodeView],
     loads: &Loads,
@@ -137,8 +137,8 @@ pub fn place(
     Ok(Placed { nodes: field.nodes(&chosen), warnings })
 }
 
-/// Where the partitions of a new hub begin while there is no third node: beside the catalog, without which nothing
-/// goes on, so that the loss of the other node stops none of them. `None`: where [`place`] says.
+/// With fewer than three nodes, places a new hub's partitions on the catalog's node. They depend on the catalog anyway,
+/// so losing the other node stops none of them. On `None`, use [`place`].
 pub fn place_beside_catalog(
     nodes: &[NodeView],
     placements: &[PlacementView],
@@ -173,8 +173,8 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let most = |of: &[&NodeView]| levels.iter().filter_map(|level| seeds_that_survive(of, *level)).min();
     let target = match most(&all).zip(most(&able)) {
         Some((wanted, possible)) => wanted.min(possible.max(kept)),
-        // Where no node is left for them, voters stay. One voter is for clusters that begin: three
-        // do not become one because a node is drained, nor do two whose third is being rebuilt.
+        // Voters stay if no node can take over. A single voter is only for new clusters: three do not shrink to one
+        // because of a drain, nor do two whose third is being rebuilt.
         None if able.is_empty() || (now.len() > 1 && nodes.len() >= SEEDS_MIN) => now.len(),
         None => 1,
     };
@@ -190,13 +190,13 @@ fn is_seed_eligible(node: &NodeView) -> bool {
     node.labels.get("seed_eligible").is_none_or(|value| value != "false")
 }
 
-/// The greatest odd number of these nodes, if any, of which a majority is left when any one domain of a level is lost.
-/// Each smaller one down to three does as well.
+/// The largest odd number of these nodes, if any, that keeps a quorum after losing any one domain of a level. Every
+/// smaller odd number down to three does too.
 fn seeds_that_survive(nodes: &[&NodeView], level: Level) -> Option<usize> {
     let level = if mutants::active(mutants::SEEDS_COUNTED_BY_NODES) { Level::Host } else { level };
     let mut domains: BTreeMap<&str, usize> = BTreeMap::new();
     nodes.iter().for_each(|node| *domains.entry(level.domain(node)).or_default() += 1);
-    // Nodes that name no site are lost with none.
+    // No site failure affects nodes without a site.
     let elsewhere = if level == Level::Site { domains.remove("").unwrap_or(0) } else { 0 };
     let room = |seeds: usize| domains.values().map(|size| (seeds / 2).min(*size)).sum::<usize>();
     (SEEDS_MIN..=SEEDS_MAX).rev().step_by(2).find(|seeds| elsewhere + room(*seeds) >= *seeds)

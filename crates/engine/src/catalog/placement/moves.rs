@@ -36,56 +36,56 @@ pub struct Cluster<'a> {
 /// One change of a placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// Whose partition; 0: the catalog's own.
+    /// The partition's hub; 0 for the catalog.
     pub hub: HubId,
     /// The partition's number within its hub.
     pub partition: PartitionId,
-    /// The version of the placement that this was decided on.
+    /// The placement version that the decision was based on.
     pub version: u64,
-    /// Where its replicas are to be.
+    /// The new nodes of its replicas.
     pub nodes: Vec<NodeId>,
-    /// What it is good for.
+    /// The reason for the move.
     pub why: Why,
 }
 
-/// What a move is good for.
+/// The reason for a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
-    /// A node is drained, unresponsive for too long, or where the hub may not be.
+    /// A node is draining, unresponsive for too long, or forbidden by the hub's policy.
     Leaves,
     /// There are too few replicas.
     Missing,
-    /// There are too many.
+    /// There are too many replicas.
     TooMany,
-    /// Fault domains or sites are better spread, or the upgrade domains of seeds.
+    /// Improves the spread over fault domains or sites, or that of seed nodes over upgrade domains.
     Spread,
-    /// A node holds more than another.
+    /// Evens out the load of nodes.
     Balance,
 }
 
-/// A replica that is to leave its node and has nowhere to go.
+/// A replica that must leave its node but has no destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
-    /// Whose partition.
+    /// The partition's hub.
     pub hub: HubId,
     /// The partition's number within its hub.
     pub partition: PartitionId,
-    /// The node it is to leave.
+    /// The node that it must leave.
     pub node: NodeId,
     /// Why it stays.
     pub why: NotPlaced,
 }
 
-/// What to change now, and what cannot be.
+/// The moves to make now, and those that are blocked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     /// At most one for each group.
     pub moves: Vec<Move>,
-    /// What waits for other nodes.
+    /// Replicas waiting for an eligible node.
     pub blocked: Vec<Blocked>,
 }
 
-/// The next moves, at most `limit`, the most urgent first. None where no node has said who it is.
+/// The next moves, at most `limit`, most urgent first. Empty if no node has registered.
 pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
     if cluster.nodes.is_empty() {
         return Plan::default();
@@ -125,7 +125,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
     plan
 }
 
-/// The move that a group would make if this one of its nodes were lost; `None`: there is no other node for it now.
+/// The move that a group would make if it lost `node`; `None` if no replacement is available now.
 pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId) -> Option<Move> {
     let (mut absent, now) = (cluster.absent.clone(), cluster.absent.at);
     absent.nodes.insert(node, Absence { since: now, replaced_at: Some(now) });
@@ -133,12 +133,12 @@ pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId)
     (!nodes.contains(&node)).then(|| to(placement, nodes, why))
 }
 
-/// Whether a group is to get one more replica, and there is a node for that.
+/// Whether a group needs another replica and a node is available for it.
 pub fn is_short(cluster: Cluster<'_>, placement: &PlacementView) -> bool {
     urgency(cluster, &loads(cluster.placements), placement) == Ok(Some(Why::Missing))
 }
 
-/// What would have nowhere to go if this node were drained.
+/// The replicas that would have no destination if this node were drained.
 pub fn blocked_by(cluster: Cluster<'_>, node: NodeId) -> Vec<Blocked> {
     let mut nodes = cluster.nodes.to_vec();
     nodes.iter_mut().filter(|other| other.id == node).for_each(|other| other.state = NodeState::Draining);
@@ -156,7 +156,7 @@ pub fn blocked_by(cluster: Cluster<'_>, node: NodeId) -> Vec<Blocked> {
     blocked.collect()
 }
 
-/// What would no longer survive what it is to, if this node were drained; the catalog too.
+/// The groups, the catalog included, that would lose their required fault tolerance if this node were drained.
 pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionId, Warning)> {
     let mut others = cluster.nodes.to_vec();
     others.iter_mut().filter(|other| other.id == node).for_each(|other| other.state = NodeState::Draining);
@@ -181,8 +181,8 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
     cluster.placements.iter().filter_map(weakened).collect()
 }
 
-/// What speaks against a hub's becoming as it is `wanted`, for people: a partition would not find the nodes that it
-/// needs, no longer survive what it does, or not what is newly wanted.
+/// Explains what blocks changing a hub to `wanted`: a partition would lack nodes, lose fault tolerance, or miss the
+/// newly requested tolerance.
 pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Option<String> {
     let mut loads = loads(cluster.placements);
     for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
@@ -190,7 +190,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
         let (before, wish) = (Requirements::of(hub), Requirements::of(wanted));
         let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
         let wish = Requirements { min, one_domain_is_fine: true, ..wish };
-        // Of too many, those that are unresponsive go first.
+        // Drop unresponsive replicas first if there is a surplus.
         let mut stay = now.clone();
         stay.sort_by_key(|node| cluster.absent.is_silent(*node));
         while stay.len() > wish.target && stay.pop_if(|node| cluster.absent.is_silent(*node)).is_some() {}
@@ -198,7 +198,7 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
-        // One that does not survive what it is to may still survive the loss of a node.
+        // A partition that misses its required tolerance may still tolerate the loss of a node.
         let of_hosts =
             |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
         let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
@@ -216,7 +216,7 @@ fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &Absent) -> Vec<NodeV
     nodes.iter().filter(|node| keep.contains(&node.id) || absent.bars(node.id).is_none()).cloned().collect()
 }
 
-/// The first partition of a hub that would not get as many replicas as are `wanted`, and for how many it finds nodes.
+/// The first partition that would miss the `wanted` replica count, and the count that it would reach.
 pub fn shortfall_of(cluster: Cluster<'_>, wanted: &HubView) -> Option<(PartitionId, usize)> {
     let (mut loads, wish) = (loads(cluster.placements), Requirements::of(wanted));
     cluster.placements.iter().filter(|placement| placement.hub == wanted.id).find_map(|placement| {
@@ -227,7 +227,7 @@ pub fn shortfall_of(cluster: Cluster<'_>, wanted: &HubView) -> Option<(Partition
     })
 }
 
-/// A loss that stops a partition, of a level at which none did before.
+/// A failure that stops a partition, at a level where none did before.
 fn newly_fatal(before: &[Warning], after: Vec<Warning>) -> Option<Warning> {
     let level =
         |it: &Warning| if let Warning::DomainIsFatal { level, .. } = it { Some(*level) } else { None };
@@ -256,7 +256,7 @@ fn note(loads: &mut Loads, placement: &PlacementView, nodes: &[NodeId]) {
     nodes.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
 }
 
-/// The nodes a group may choose from. `None`: its hub is gone, and its placement goes with it.
+/// A group's candidate nodes. `None` if its hub was removed, which also removes its placement.
 fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> Option<Field<'a>> {
     let now = nodes_of(placement);
     if placement.hub == CATALOG {
@@ -278,9 +278,9 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     Some(Field::new(cluster.nodes, &loads, Sought::of(wish), &now).without_silent(cluster.absent))
 }
 
-/// Whether a group that is to have three replicas or more waits for a third node with one. Of two,
-/// neither may be lost: one becomes three at once, and two become one again where there are only
-/// two nodes. Where a third is unresponsive or draining, two stay as they are.
+/// Whether a group with a target of three or more should keep one replica until there is a third node. Two replicas
+/// tolerate no failure, so one grows directly to three, and two shrink to one in a two-node cluster. If the third node
+/// is unresponsive or draining, both stay.
 fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Requirements, now: &[NodeId]) -> bool {
     let may_hold = |node: &&NodeView| {
         node.state == NodeState::Active
@@ -295,7 +295,7 @@ fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Requirements, now: &[N
     wish.target >= THIRD && nodes < THIRD
 }
 
-/// What a group needs most, if anything, or why it cannot have it.
+/// A group's most urgent reason to move, if any, or why the move is blocked.
 fn urgency(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Result<Option<Why>, Blocked> {
     let Some(field) = field(cluster, loads, placement) else { return Ok(None) };
     let (now, stays) = (nodes_of(placement), field.places(&nodes_of(placement)));
@@ -319,14 +319,14 @@ fn urgency(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Re
     })
 }
 
-/// Whether one of so many replicas may go without another in its place: only where there are more than
-/// there should be. What a node that leaves holds waits for another node.
+/// Whether a replica may be removed without a replacement, which requires a surplus. Otherwise a replica on a leaving
+/// node waits for another node.
 fn may_shrink(field: &Field<'_>, now: usize) -> bool {
     now > field.target()
 }
 
-/// The next step of one group. Two that are to go do so at once where an even number would be left in between, of
-/// which half may be at one site.
+/// A group's next step. Two surplus replicas are removed together to avoid an intermediate even count, half of which
+/// could be at one site.
 fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(Why, Vec<NodeId>)> {
     let (why, nodes) = single_step(cluster, loads, placement)?;
     if nodes.len() >= placement.replicas.len() || !nodes.len().is_multiple_of(2) {
@@ -345,14 +345,14 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
     let now = nodes_of(placement);
     let stays = field.places(&now);
     let kept = field.nodes(&stays);
-    // Of fewer than three none is a witness, whichever node is to be left besides.
+    // A group of fewer than three has no witness, whichever other node is leaving.
     let witness = placement.replicas.iter().find(|it| it.is_witness());
     if let Some(witness) = witness.filter(|_| field.target() < THIRD && may_shrink(&field, now.len())) {
         return Some((Why::TooMany, now.into_iter().filter(|node| *node != witness.node).collect()));
     }
     match why {
         Why::Leaves => {
-            // One that is lost first: there may be no node for a second.
+            // Replace a lost replica first, because there may be only one spare node.
             let leave = now.iter().copied().filter(|node| !kept.contains(node));
             let absent = cluster.absent;
             let leaves = leave.min_by_key(|node| (!absent.is_replaced(*node), !absent.is_silent(*node)))?;
@@ -370,7 +370,7 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             // If a replica was lost while moving here, the source node still has one and cannot
             // host a second.
             let left = if cluster.absent.is_silent(leaves) { &placement.left[..] } else { &[] };
-            // A witness that is to leave later is one still, and a hub's partition has no two.
+            // A witness that leaves later still counts, and a hub's partition has at most one.
             let witnessed = placement.replicas.iter().any(|it| it.is_witness() && is_kept(&it.node));
             let second: Vec<NodeId> =
                 cluster.nodes.iter().filter(|it| witnessed && it.witness).map(|it| it.id).collect();
@@ -384,7 +384,7 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
             Some((if waits { Why::Missing } else { why }, others.chain([comes]).collect()))
         }
         Why::Missing => Some((why, field.nodes(&more(&field, &stays)?))),
-        // Of two, the one beside the catalog stays: nothing goes on without that.
+        // Of two replicas, keep the one on the catalog's node, which the partition depends on anyway.
         Why::TooMany => match home(cluster.nodes, cluster.placements).filter(|home| kept.contains(home)) {
             Some(home) if placement.hub != CATALOG && field.target() == 1 => Some((why, vec![home])),
             _ => Some((why, field.nodes(&field.dropped(&stays)?))),
@@ -394,29 +394,29 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
     }
 }
 
-/// One replica more. Two where more are missing and the number would be even: of two, neither may be lost.
+/// Adds one replica, or two if more are missing and the count would be even. Two replicas tolerate no failure.
 fn more(field: &Field<'_>, now: &[usize]) -> Option<Vec<usize>> {
     let next = field.added(now)?;
     let another = (next.len().is_multiple_of(2) && next.len() < field.count()).then(|| field.added(&next));
     Some(another.flatten().unwrap_or(next))
 }
 
-/// One replica exchanged so that the layout is better by the hard rules.
+/// Swaps one replica to improve the layout under the hard rules.
 fn better(field: &Field<'_>, now: &[usize]) -> Option<Vec<usize>> {
     let next = field.exchanged(now)?;
     (field.cost(&next).hard < field.cost(now).hard).then_some(next)
 }
 
-/// One replica given from a node that holds much to one that holds little, where nothing gets worse.
+/// Moves one replica to a less loaded node, unless that worsens the layout.
 fn balance(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<Vec<NodeId>> {
-    // One that is a replica short needs each of the others, and is not to trade one for a node that is untried.
+    // A group with an unresponsive replica needs all the others, and must not trade one for an untried node.
     if placement.replicas.iter().any(|replica| cluster.absent.is_silent(replica.node)) {
         return None;
     }
     let field = field(cluster, loads, placement)?;
     let now = field.places(&nodes_of(placement));
     let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
-    // One that waits for a third node stays where it is: the loss of any other does it no harm.
+    // A group waiting for a third node stays in place, where losing another node does not affect it.
     if now.len() < placement.replicas.len()
         || lacks_third(cluster, loads, Requirements::of(hub), &nodes_of(placement))
     {

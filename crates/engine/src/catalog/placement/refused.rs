@@ -13,10 +13,9 @@ use crate::id::NodeId;
 /// A node that cannot be chosen, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Passed {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// What it is: draining, removed, unresponsive, full, out of disk space, or where the hub may
-    /// not be.
+    /// Its condition: draining, removed, unresponsive, full, out of disk space, or forbidden by the hub's policy.
     pub is: &'static str,
 }
 
@@ -31,20 +30,20 @@ pub enum NotPlaced {
         of: usize,
         /// Number of eligible nodes.
         left: usize,
-        /// Those that may not.
+        /// The ineligible nodes.
         passed: Vec<Passed>,
     },
     /// All nodes share one fault domain, and the operator has not accepted that.
     OneDomain {
-        /// What is to be survived.
+        /// The failure level to tolerate.
         level: Level,
-        /// The domain all are in; empty where they do not say.
+        /// The shared domain; empty if unspecified.
         domain: String,
         /// A node in it.
         like: String,
         /// Total number of nodes.
         of: usize,
-        /// Those that may not be chosen for another reason.
+        /// Nodes that are ineligible for another reason.
         passed: Vec<Passed>,
     },
 }
@@ -79,8 +78,8 @@ fn write_passed(f: &mut fmt::Formatter<'_>, passed: &[Passed]) -> fmt::Result {
     Ok(())
 }
 
-/// Why a node may hold no replica of a hub's partition that is on `now`, as what it is. One that is full keeps what
-/// it has: that goes only where nothing gets worse by it.
+/// The condition that bars a node from a partition whose replicas are on `now`. A full node keeps its replicas, which
+/// move only if the layout gets no worse.
 pub fn barred(
     node: &NodeView,
     policy: &PlacementPolicy,
@@ -101,13 +100,13 @@ pub enum Warning {
         /// Number of replicas requested.
         target: usize,
     },
-    /// A replica is where its hub may not be.
+    /// A replica violates its hub's placement policy.
     Misplaced(Passed),
     /// The loss of one domain stops the partition.
     DomainIsFatal {
-        /// What may be lost.
+        /// The domain's level.
         level: Level,
-        /// Which; empty where it has no name.
+        /// The domain's name; empty if unspecified.
         domain: String,
         /// Number of replicas in the domain.
         replicas: usize,
@@ -134,7 +133,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What a hub wants and does not have where its replicas are on these nodes.
+/// The requirements that a placement on these nodes misses.
 pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Requirements) -> Vec<Warning> {
     let mut warnings = Vec::new();
     let (placed, target) = (chosen.len(), wish.target);
@@ -169,12 +168,12 @@ pub(super) fn counts<'a>(nodes: &'a [NodeView], chosen: &[NodeId], level: Level)
     counts.into_iter().collect()
 }
 
-/// Whether a group of `of` replicas that loses `lost` has no majority any more.
+/// Whether losing `lost` out of `of` replicas loses the quorum.
 pub(super) fn is_fatal(lost: usize, of: usize) -> bool {
     of - lost.min(of) <= of / 2
 }
 
-/// The levels of a layout, from one node to the outermost; sites where there are any.
+/// The levels of a layout, from one node to the outermost domain, then sites if there are any.
 pub(super) fn levels(nodes: &[NodeView]) -> Vec<Level> {
     let domains = (1..=domains::depth(nodes)).rev().map(Level::Domain);
     let site = nodes.iter().any(|node| !node.site.is_empty()).then_some(Level::Site);

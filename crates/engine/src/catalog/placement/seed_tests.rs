@@ -10,7 +10,7 @@ use super::*;
 use crate::catalog::health::{Kind, observed};
 use crate::time::Timestamp;
 
-/// The seeds once nothing moves any more.
+/// The seed nodes after rebalancing has finished.
 pub(super) fn settled(nodes: &[NodeView], now: &[NodeId]) -> Vec<NodeId> {
     let mut placements = [placement(0, 0, now)];
     settle(0, nodes, &[], &mut placements);
@@ -22,7 +22,7 @@ fn joined(nodes: &[NodeView]) -> Vec<NodeId> {
     (1..=nodes.len()).fold(ids(&[1]), |seeds, count| settled(&nodes[..count], &seeds))
 }
 
-/// So many nodes in each of some places; `at` makes a node of its number and the name of its place.
+/// Builds domains of the given sizes. `at` creates a node from its id and its domain's name.
 fn lopsided(sizes: &[usize], at: impl Fn(u64, &str) -> NodeView) -> Vec<NodeView> {
     let places = ["a", "b", "c"].into_iter().zip(sizes);
     let names = places.flat_map(|(name, size)| std::iter::repeat_n(name, *size));
@@ -33,15 +33,15 @@ fn in_region(id: u64, name: &str) -> NodeView {
     node(id, &format!("/{name}"), "", "")
 }
 
-/// How many seeds are in each domain that has any, the fewest first.
+/// The non-zero seed node counts per domain, in ascending order.
 fn held(nodes: &[NodeView], seeds: &[NodeId], level: Level) -> Vec<usize> {
     let mut held: Vec<usize> = counts(nodes, |node| seeds.contains(&node.id), level).into_values().collect();
     held.sort_unstable();
     held
 }
 
-/// The outermost level at which any odd number of seeds survives the loss of each domain, and the greatest such number
-/// that also does for sites, if any does.
+/// The outermost level at which some odd number of seed nodes tolerates the loss of any domain, and the largest such
+/// number, preferring one that also tolerates site loss.
 pub(super) fn best(nodes: &[NodeView]) -> (Level, usize) {
     let surviving = |level: Level| -> Vec<usize> {
         let sizes = counts(nodes, is_active, level);
@@ -55,14 +55,14 @@ pub(super) fn best(nodes: &[NodeView]) -> (Level, usize) {
 }
 
 #[test]
-fn seeds_are_odd_and_at_most_nine() {
+fn the_seed_node_count_is_odd_and_at_most_nine() {
     let nodes = lopsided(&[11], in_region);
     let counts: Vec<usize> = (1..=11).map(|count| joined(&nodes[..count]).len()).collect();
     assert_eq!(counts, [1, 1, 3, 3, 5, 5, 7, 7, 9, 9, 9]);
 }
 
 #[test]
-fn a_big_region_zone_rack_or_site_gets_no_majority_of_the_seeds() {
+fn a_large_region_zone_rack_or_site_holds_no_quorum_of_seed_nodes() {
     let layouts: [(&[usize], &[usize]); 6] = [
         (&[3, 1, 1], &[1, 1, 1]),
         (&[4, 1, 1], &[1, 1, 1]),
@@ -82,14 +82,14 @@ fn a_big_region_zone_rack_or_site_gets_no_majority_of_the_seeds() {
 }
 
 #[test]
-fn the_loss_of_any_one_domain_leaves_the_catalog_a_majority_where_any_number_of_seeds_allows() {
+fn the_catalog_tolerates_any_domain_loss_if_some_seed_node_count_can() {
     let mut fewer = 0;
     for seed in 0..500 {
         let mut dice = Dice(seed);
         let (mut nodes, mut seeds) = (Vec::new(), ids(&[1]));
         for joins in topology(&mut dice, 14, false) {
             nodes.push(NodeView { state: NodeState::Active, ..joins });
-            // Now and then one is drained, or resumed.
+            // Occasionally drain or resume a node.
             let other = dice.below(3 * nodes.len());
             if let Some(other) = nodes.get_mut(other) {
                 other.state = if is_active(other) { NodeState::Draining } else { NodeState::Active };
@@ -109,7 +109,7 @@ fn the_loss_of_any_one_domain_leaves_the_catalog_a_majority_where_any_number_of_
 }
 
 #[test]
-fn no_seed_comes_or_goes_because_a_region_or_some_nodes_are_silent() {
+fn unresponsive_nodes_or_regions_do_not_change_the_seed_set() {
     let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(60)) };
     for seed in 0..300 {
         let mut dice = Dice(seed);
@@ -126,7 +126,7 @@ fn no_seed_comes_or_goes_because_a_region_or_some_nodes_are_silent() {
 }
 
 #[test]
-fn no_seeds_are_added_that_would_survive_a_region_only_with_nodes_that_are_silent() {
+fn seed_nodes_are_not_added_if_region_tolerance_would_need_unresponsive_nodes() {
     let (nodes, changing) = (&lopsided(&[3, 2, 2], in_region), &BTreeSet::new());
     let (placements, absence) =
         (&[placement(0, 0, &ids(&[1, 4, 6]))], Absence { since: Duration::ZERO, replaced_at: None });
@@ -135,7 +135,7 @@ fn no_seeds_are_added_that_would_survive_a_region_only_with_nodes_that_are_silen
 }
 
 #[test]
-fn seeds_that_are_too_many_go_from_the_big_region_and_those_that_are_silent_first() {
+fn surplus_seed_nodes_leave_the_large_region_unresponsive_ones_first() {
     let nodes = &lopsided(&[3, 1, 1], in_region);
     let (placements, changing) = (&[placement(0, 0, &ids(&[1, 2, 3, 4, 5]))], &BTreeSet::new());
     assert_eq!(settled(nodes, &ids(&[1, 2, 3, 4, 5])), ids(&[3, 4, 5]));
@@ -146,7 +146,7 @@ fn seeds_that_are_too_many_go_from_the_big_region_and_those_that_are_silent_firs
 }
 
 #[test]
-fn two_seeds_wait_for_their_third_also_while_a_node_is_drained() {
+fn two_seed_nodes_wait_for_a_third_even_during_a_drain() {
     let mut nodes = lopsided(&[1, 1, 1], in_region);
     nodes[0].state = NodeState::Draining;
     assert_eq!(settled(&nodes, &ids(&[2, 3])), ids(&[2, 3]));
@@ -154,13 +154,13 @@ fn two_seeds_wait_for_their_third_also_while_a_node_is_drained() {
 }
 
 #[test]
-fn a_node_of_another_upgrade_domain_takes_the_place_of_a_seed() {
+fn a_node_in_another_upgrade_domain_replaces_a_seed_node() {
     let nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", if id < 4 { "u1" } else { "u2" }, "")).collect();
     assert!(joined(&nodes).contains(&NodeId(4)));
 }
 
 #[test]
-fn seeds_are_even_over_rows_and_columns_in_whatever_order_nodes_join() {
+fn seed_nodes_spread_over_fault_and_upgrade_domains_in_any_join_order() {
     let matrices = [(1, 1, 3), (2, 2, 1), (3, 3, 1), (5, 5, 1), (3, 5, 2), (4, 2, 3), (2, 7, 1), (1, 2, 9)];
     for (seed, (rows, columns, each)) in (0..80).zip(matrices.into_iter().cycle()) {
         let mut dice = Dice(seed);
@@ -184,7 +184,7 @@ fn seeds_are_even_over_rows_and_columns_in_whatever_order_nodes_join() {
 }
 
 #[test]
-fn health_warns_of_seeds_that_do_not_survive_what_a_hub_is_to() {
+fn health_warns_if_seed_nodes_tolerate_less_than_a_hub_requires() {
     let (nodes, led) = (&lopsided(&[3, 1, 1], in_region), BTreeSet::from([(CATALOG, PartitionId(0))]));
     let told = |seeds: &[u64], hubs: &[HubView]| -> Vec<String> {
         let (placements, absent) = (&[placement(0, 0, &ids(seeds))], &Absent::default());
@@ -199,7 +199,7 @@ fn health_warns_of_seeds_that_do_not_survive_what_a_hub_is_to() {
 }
 
 #[test]
-fn a_drain_weakens_the_catalog_only_where_no_number_of_seeds_survives_as_much() {
+fn a_drain_weakens_the_catalog_only_if_no_seed_node_count_is_as_tolerant() {
     let weakened = |sizes: &[usize], survive, drained| {
         let nodes = &lopsided(sizes, in_region);
         let (hubs, placements) = (&[hub(1, survive, 3)], &[placement(0, 0, &joined(nodes))]);
@@ -212,7 +212,7 @@ fn a_drain_weakens_the_catalog_only_where_no_number_of_seeds_survives_as_much() 
 }
 
 #[test]
-fn no_drain_and_no_shrinking_is_let_through_for_a_node_that_is_silent() {
+fn drain_and_shrink_checks_do_not_count_on_unresponsive_nodes() {
     let judged = |zones: [&str; 5], on: &[u64], is_silent: bool| {
         let nodes: &Vec<NodeView> = &(1..).zip(zones).map(|(id, zone)| node(id, zone, "", "")).collect();
         let hubs = &[hub(1, Survive::Zone, on.len().try_into().unwrap())];

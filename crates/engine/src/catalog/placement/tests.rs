@@ -86,8 +86,8 @@ pub(super) fn is_active(node: &NodeView) -> bool {
     node.state == NodeState::Active
 }
 
-/// Whether a majority of these is left when any one domain of a level is lost; and whether as many other nodes could
-/// be chosen so.
+/// Whether the chosen nodes keep a quorum after losing any one domain of a level, and whether some choice of the same
+/// size would.
 fn majority_stays(nodes: &[NodeView], chosen: &[NodeId], level: Level) -> (bool, bool) {
     let per_domain = (chosen.len() - 1) / 2;
     let room: usize = counts(nodes, is_active, level).into_values().map(|free| free.min(per_domain)).sum();
@@ -96,7 +96,7 @@ fn majority_stays(nodes: &[NodeView], chosen: &[NodeId], level: Level) -> (bool,
 }
 
 #[test]
-fn the_loss_of_any_one_domain_leaves_a_majority_where_arithmetic_allows() {
+fn any_domain_loss_leaves_a_quorum_if_feasible() {
     let mut allowed = 0;
     for seed in 0..3_000 {
         let mut dice = Dice(seed);
@@ -118,7 +118,7 @@ fn the_loss_of_any_one_domain_leaves_a_majority_where_arithmetic_allows() {
 }
 
 #[test]
-fn of_three_hundred_nodes_those_are_chosen_that_survive_a_region() {
+fn placement_among_300_nodes_tolerates_region_loss() {
     let at = |id: u64| format!("/r{}/z{}", id % 3, id / 3 % 3);
     let nodes: Vec<NodeView> = (1..=300).map(|id| node(id, &at(id), &format!("u{}", id % 5), "")).collect();
     let replicas = place(&nodes, &Loads::new(), wish(Survive::Region, 5), &[]).unwrap().nodes;
@@ -151,7 +151,7 @@ fn replicas_are_spread_evenly_at_each_level() {
 }
 
 #[test]
-fn no_site_has_a_majority_where_the_layout_allows() {
+fn no_site_holds_a_quorum_if_feasible() {
     for seed in 0..400 {
         let mut dice = Dice(seed);
         let nodes = topology(&mut dice, 9, true);
@@ -172,7 +172,7 @@ fn no_site_has_a_majority_where_the_layout_allows() {
 }
 
 #[test]
-fn what_is_well_placed_stays() {
+fn a_good_placement_is_kept() {
     for seed in 0..1_000 {
         let mut dice = Dice(seed);
         let nodes = topology(&mut dice, 14, seed % 2 == 0);
@@ -184,7 +184,7 @@ fn what_is_well_placed_stays() {
 }
 
 #[test]
-fn of_equal_nodes_those_are_taken_that_hold_little_and_are_upgraded_apart() {
+fn ties_prefer_low_load_and_distinct_upgrade_domains() {
     let nodes: Vec<NodeView> = (1..=6).map(|id| node(id, "", if id < 4 { "u1" } else { "u2" }, "")).collect();
     let loads: Loads = [(NodeId(1), 5), (NodeId(2), 1), (NodeId(4), 9), (NodeId(5), 3)].into();
     let placed = place(&nodes, &loads, wish(Survive::Host, 3), &[]).unwrap();
@@ -193,7 +193,7 @@ fn of_equal_nodes_those_are_taken_that_hold_little_and_are_upgraded_apart() {
 }
 
 #[test]
-fn what_cannot_be_placed_is_explained_by_elimination() {
+fn a_failed_placement_explains_why_nodes_were_excluded() {
     let mut nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "/eu/1", "", "")).collect();
     nodes[2].state = NodeState::Draining;
     let told = |wish| place(&nodes, &Loads::new(), wish, &[]).map_err(|why| why.to_string());
@@ -254,7 +254,7 @@ pub(super) fn placement(hub: u32, partition: u32, nodes: &[NodeId]) -> Placement
     }
 }
 
-/// Makes moves until there are none; how many there were.
+/// Applies moves until none remain, and returns their count.
 pub(super) fn settle(
     seed: u64,
     nodes: &[NodeView],
@@ -283,7 +283,7 @@ pub(super) fn settle(
             let stays_odd = before.len().is_multiple_of(2) || !after.len().is_multiple_of(2);
             assert!(stays_odd || step.hub.0 != 0, "seed {seed}: {step:?} from {before:?}");
             assert!(is_step, "seed {seed}: {step:?} from {before:?}");
-            // Nothing goes without another in its place, unless there were too many.
+            // Only a surplus replica is removed without a replacement.
             assert!(gone <= new || step.why == Why::TooMany || step.why == Why::Leaves, "seed {seed}");
             assert_eq!(step.version, target.version);
             let moved = placement(step.hub.0, step.partition.0, &step.nodes);
@@ -294,7 +294,7 @@ pub(super) fn settle(
 }
 
 #[test]
-fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
+fn rebalancing_terminates_and_empties_a_draining_node_or_reports_why_not() {
     for seed in 0..150 {
         let mut dice = Dice(seed);
         let mut nodes = topology(&mut dice, 9, seed % 2 == 0);
@@ -310,8 +310,7 @@ fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
         let counts = |placements: &[PlacementView]| -> Vec<usize> {
             placements.iter().map(|placement| placement.replicas.len()).collect()
         };
-        // Of two replicas neither may be lost: there is one, or there are three, unless two are
-        // requested.
+        // Two replicas tolerate no failure, so there are one or three unless two are requested.
         let full = |hub: &HubView| match usize::try_from(hub.replicas_target).unwrap() {
             3.. if nodes.len() == 2 => 1,
             target => target.min(nodes.len()),
@@ -339,7 +338,7 @@ fn moves_come_to_an_end_and_a_drained_node_holds_nothing_or_says_why() {
 }
 
 #[test]
-fn no_move_goes_where_a_hub_may_not_be_or_to_a_full_node_and_moves_come_to_an_end() {
+fn rebalancing_terminates_and_avoids_forbidden_and_full_nodes() {
     let mut moved = 0;
     for seed in 0..300 {
         let mut dice = Dice(seed);
@@ -370,10 +369,10 @@ fn no_move_goes_where_a_hub_may_not_be_or_to_a_full_node_and_moves_come_to_an_en
 }
 
 #[test]
-fn of_two_nodes_one_can_be_lost_and_either_can_leave() {
+fn a_two_node_cluster_can_lose_one_node_and_drain_either() {
     let mut nodes: Vec<NodeView> = (1..=2).map(|id| node(id, "", "", "")).collect();
     let (hubs, on) = ([hub(1, Survive::Host, 3)], |nodes: &[u64]| placement(1, 0, &ids(nodes)));
-    // What an older version has left on both nodes goes back to the one with the catalog, however much that holds.
+    // A partition that an older version placed on both nodes shrinks to the catalog's node, regardless of load.
     let mut placements = [placement(0, 0, &ids(&[1])), on(&[1, 2]), placement(1, 1, &ids(&[1]))];
     assert_eq!(place_beside_catalog(&nodes, &placements, Requirements::of(&hubs[0])), Some(NodeId(1)));
     assert_eq!(place_beside_catalog(&nodes, &placements, wish(Survive::Host, 2)), None, "somebody wants two");
@@ -390,7 +389,7 @@ fn of_two_nodes_one_can_be_lost_and_either_can_leave() {
 }
 
 #[test]
-fn one_replica_becomes_three_when_a_third_node_is_heard_and_two_stay_while_it_is_silent() {
+fn one_replica_grows_to_three_and_two_stay_while_the_third_node_is_unresponsive() {
     let nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = ([hub(1, Survive::Host, 3)], BTreeSet::new());
     let absence = Absence { since: std::time::Duration::ZERO, replaced_at: None };
@@ -407,7 +406,7 @@ fn one_replica_becomes_three_when_a_third_node_is_heard_and_two_stay_while_it_is
 }
 
 #[test]
-fn one_of_two_that_is_lost_on_its_way_does_not_push_out_its_predecessor() {
+fn a_replica_lost_during_a_move_does_not_evict_its_predecessor_in_a_pair() {
     let nodes: Vec<NodeView> = (1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
     let mut absent = Absent::default();
@@ -424,7 +423,7 @@ fn one_of_two_that_is_lost_on_its_way_does_not_push_out_its_predecessor() {
 }
 
 #[test]
-fn what_nodes_hold_is_evened_out() {
+fn load_is_balanced_across_nodes() {
     let nodes: Vec<NodeView> = (1..=6).map(|id| node(id, &format!("/eu/{}", id % 3), "", "")).collect();
     let hubs = [hub(1, Survive::Zone, 3)];
     let mut placements: Vec<PlacementView> = (0..12).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
@@ -433,7 +432,7 @@ fn what_nodes_hold_is_evened_out() {
 }
 
 #[test]
-fn a_partition_with_a_silent_replica_is_not_moved_to_even_out() {
+fn load_balancing_skips_a_partition_with_an_unresponsive_replica() {
     let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
     let placements: &Vec<PlacementView> = &(0..8).map(|at| placement(1, at, &ids(&[1, 2, 3]))).collect();
@@ -446,7 +445,7 @@ fn a_partition_with_a_silent_replica_is_not_moved_to_even_out() {
 }
 
 #[test]
-fn a_node_alone_keeps_everything_whether_it_has_said_who_it_is_or_not() {
+fn a_single_node_keeps_all_replicas_whether_or_not_it_is_registered() {
     let (hubs, changing) = ([hub(1, Survive::Host, 3)], BTreeSet::new());
     let placements = [placement(0, 0, &ids(&[1])), placement(1, 0, &ids(&[1]))];
     let plan = |nodes: &[NodeView]| {
@@ -485,7 +484,7 @@ fn a_group_that_is_changing_is_left_alone() {
 }
 
 #[test]
-fn the_outlook_is_what_losing_each_domain_and_each_two_shows() {
+fn fault_tolerance_analysis_matches_losing_each_domain_and_each_pair() {
     for seed in 0..300 {
         let mut dice = Dice(seed);
         let nodes = topology(&mut dice, 9, seed % 2 == 0);
@@ -530,7 +529,7 @@ fn the_outlook_is_what_losing_each_domain_and_each_two_shows() {
 }
 
 #[test]
-fn what_leaves_a_node_fits_elsewhere_only_with_room_for_all_of_it_where_its_hub_may_be() {
+fn lost_replicas_fit_elsewhere_only_with_enough_capacity_on_allowed_nodes() {
     let placements = [0, 1].map(|partition| placement(1, partition, &ids(&[1, 2, 3])));
     for (capacity, invalid, stay) in [(2, "/none", 0), (1, "/none", 1), (2, "/z4", 2)] {
         let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, &format!("/z{id}"), "", "")).collect();
@@ -545,7 +544,7 @@ fn what_leaves_a_node_fits_elsewhere_only_with_room_for_all_of_it_where_its_hub_
 }
 
 #[test]
-fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
+fn a_policy_that_packs_one_zone_or_needs_an_unresponsive_node_is_blocked() {
     let zones = ["/eu/a", "/eu/b", "/eu/c", "/eu/a", "/eu/a"];
     // The loss of their one site is fatal before and after.
     let nodes: Vec<NodeView> = (1..).zip(zones).map(|(id, zone)| node(id, zone, "", "west")).collect();
@@ -563,7 +562,7 @@ fn a_policy_is_objected_to_that_packs_one_zone_or_counts_on_a_silent_node() {
 }
 
 #[test]
-fn a_node_whose_disk_is_full_keeps_its_replicas_and_gets_no_other() {
+fn a_node_with_a_full_disk_keeps_its_replicas_but_gets_no_new_ones() {
     let nodes: &Vec<NodeView> = &(1..=4).map(|id| node(id, "", "", "")).collect();
     let (hubs, changing) = (&[hub(1, Survive::Host, 3)], &BTreeSet::new());
     let absent = &Absent { full: [NodeId(3)].into(), ..Absent::default() };
@@ -577,7 +576,7 @@ fn a_node_whose_disk_is_full_keeps_its_replicas_and_gets_no_other() {
 }
 
 #[test]
-fn a_replica_that_was_given_up_comes_back_to_its_node_although_that_is_full() {
+fn an_evicted_replica_returns_to_its_node_even_if_the_node_is_full() {
     let nodes: Vec<NodeView> =
         (1..=3).map(|id| NodeView { capacity: Some(1), ..node(id, "", "", "") }).collect();
     let given_up = PlacementView { left: ids(&[3]), ..placement(1, 0, &ids(&[1, 2])) };
@@ -587,7 +586,7 @@ fn a_replica_that_was_given_up_comes_back_to_its_node_although_that_is_full() {
 }
 
 #[test]
-fn no_second_witness_comes_while_the_first_has_yet_to_leave() {
+fn no_second_witness_is_added_before_the_first_has_left() {
     let at =
         |(id, site): (u64, &str)| NodeView { witness: id > 3, ..node(id, &format!("/{site}"), "", site) };
     let nodes: &Vec<NodeView> = &(1..).zip(["a", "b", "b", "v", "w"]).map(at).collect();

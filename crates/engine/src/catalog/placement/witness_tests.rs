@@ -38,20 +38,20 @@ fn two_sites_with_rows_get_a_witness_at_a_third() {
 }
 
 #[test]
-fn a_witness_takes_no_place_where_it_saves_nothing() {
+fn no_witness_is_placed_unless_it_adds_fault_tolerance() {
     assert_eq!(placed("west east north third*", WISH), ids(&[1, 2, 3]), "three sites have rows");
     assert_eq!(placed("west west west third*", WISH), ids(&[1, 2, 3]), "west is lost with all rows anyway");
     assert_eq!(placed("west east third*", Requirements { target: 1, min: 1, ..WISH }), ids(&[1]));
 }
 
 #[test]
-fn a_witness_is_no_second_replica() {
+fn a_witness_is_never_one_of_only_two_replicas() {
     let alone = place(&nodes("west third*"), &Loads::new(), WISH, &[]);
     assert!(matches!(alone, Err(NotPlaced::TooFew { needed: 2, left: 1, .. })), "{alone:?}");
 }
 
 #[test]
-fn half_of_the_replicas_at_each_of_two_sites_is_a_warning_about_both() {
+fn an_even_split_over_two_sites_warns_about_both() {
     let wish = Requirements { target: 4, one_domain_is_fine: true, ..WISH };
     let told = place(&nodes("a a b b"), &Loads::new(), wish, &[]).unwrap().warnings;
     let of_sites = told.iter().filter(|it| matches!(it, Warning::DomainIsFatal { level: Level::Site, .. }));
@@ -59,7 +59,7 @@ fn half_of_the_replicas_at_each_of_two_sites_is_a_warning_about_both() {
 }
 
 #[test]
-fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has_a_majority() {
+fn a_group_has_at_most_one_witness_and_only_if_no_site_holds_a_quorum() {
     let mut with = 0;
     for seed in 0..2_000 {
         let mut dice = Dice(seed);
@@ -83,12 +83,12 @@ fn of_random_sites_each_group_has_one_witness_at_most_and_only_where_no_site_has
 }
 
 #[test]
-fn the_catalog_votes_on_a_witness_as_elsewhere() {
+fn a_witness_node_can_be_an_ordinary_catalog_voter() {
     assert_eq!(seed_tests::settled(&nodes("west west east east third*"), &ids(&[1])).len(), 5);
 }
 
 #[test]
-fn a_witness_that_joins_takes_the_place_of_a_sites_second_replica_and_never_leads() {
+fn a_joining_witness_replaces_a_sites_second_replica_and_never_leads() {
     let nodes = nodes("west west east third*");
     let (hubs, absent) = (vec![hub(1, Survive::Host, 3)], Absent::default());
     let mut now = placement(1, 0, &ids(&[1, 2, 3]));

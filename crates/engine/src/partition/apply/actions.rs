@@ -30,19 +30,18 @@ const NOT_SUPPORTED: &str = "NotSupported";
 const LIMIT_EXCEEDED: &str = "LimitExceeded";
 const INVALID_CHILD: &str = "InvalidSubOrchestration";
 
-/// What a turn's list of actions comes to.
+/// The outcome of a turn's actions.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The orchestration waits for what it asked for.
+    /// The orchestration waits for its tasks.
     Waits,
-    /// It goes on as a new execution.
+    /// The orchestration continues as a new execution.
     ContinuesAsNew(Box<CompleteOrchestration>),
-    /// It ends.
+    /// The orchestration ends.
     Ends(Ending, Box<CompleteOrchestration>),
 }
 
-/// Does what the list asks for. A list that cannot be done wholly is not done at all: the
-/// orchestration fails in words.
+/// Executes all of the actions or none. If any is invalid, the orchestration fails with an explanation.
 pub(super) fn perform_all(
     state: &mut State,
     instance: &mut Instance,
@@ -75,21 +74,21 @@ pub(super) fn perform_all(
     Ok(outcome)
 }
 
-/// How a step stands that the history has confirmed.
+/// The state of a step that the history has confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Confirmed {
-    /// It is under way, or done.
+    /// In progress or complete.
     Stands,
     /// Its last attempt has failed, so that a retry may use its id again.
     Failed,
 }
 
-/// What is done of a list that ends in a failure. Code that throws while it is replayed has not read the history to
-/// its end, and its worker sends all that it has not seen confirmed until then.
+/// The actions to execute from a list that ends in a failure. Code that throws during replay has not read the whole
+/// history, so its worker resends every action whose confirmation it has not seen.
 fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action]) -> Loaded<Vec<&'a Action>> {
     let is_end = |action: &Action| matches!(action.kind, Some(ActionKind::CompleteOrchestration(_)));
     let mut beside: Vec<&Action> = actions.iter().filter(|action| !is_end(action)).collect();
-    // Where one entry cannot read the history, nothing is done rather than something twice.
+    // If the history is too long for one entry to read, execute nothing rather than risk a duplicate.
     let is_long = instance.row.history.is_some_and(|history| history.bytes() > limits::REWIND_BYTES_MAX);
     if beside.is_empty() || is_long {
         return Ok(Vec::new());
@@ -120,7 +119,7 @@ fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action])
     Ok(beside)
 }
 
-/// Why the list cannot be done, if so.
+/// Why the actions cannot be executed, if they cannot.
 fn refusal(edition: u32, actions: &[Action]) -> Option<FailureDetails> {
     let limit = limits::turn_actions_max(edition);
     if actions.len() > limit {
@@ -166,13 +165,13 @@ fn ending(complete: &CompleteOrchestration) -> Option<Option<Ending>> {
     }
 }
 
-/// Whether the list closes with the instance's end, as workers send that.
+/// Whether the last action ends the instance, which is where workers put the completion.
 pub(super) fn end_it(actions: &[Action]) -> bool {
     let last = actions.last().and_then(|action| action.kind.as_ref());
     matches!(last, Some(ActionKind::CompleteOrchestration(end)) if ending(end).flatten().is_some())
 }
 
-/// The first ending of the list wins.
+/// The first completion in the list wins.
 fn outcome(actions: &[Action]) -> Outcome {
     for action in actions {
         if let Some(ActionKind::CompleteOrchestration(complete)) = &action.kind {
@@ -186,7 +185,7 @@ fn outcome(actions: &[Action]) -> Outcome {
     Outcome::Waits
 }
 
-/// What one action works with.
+/// The context for executing one action.
 struct Step<'a> {
     id: i32,
     listener: Listener,

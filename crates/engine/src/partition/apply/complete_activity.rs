@@ -23,12 +23,12 @@ pub(super) fn apply(state: &mut State, command: &CompleteActivity) -> Loaded<Rep
     Ok(reply)
 }
 
-/// Outcomes that came together. What they have in common is read and written once, which for a thousand
-/// activities of one instance is most of the work.
+/// Applies a batch of results. Shared rows are read and written once, which saves most of the work for a thousand
+/// activities of one instance.
 pub(super) fn apply_all(state: &mut State, command: &CompleteActivities) -> Loaded<()> {
     state.tx.reserve(USUAL_ROWS * command.outcomes.len());
     let mut recorded = None;
-    // Rows that are missing are asked for together, not outcome by outcome.
+    // Request the missing rows of all results together.
     let mut missing = Needs::default();
     for outcome in &command.outcomes {
         match settle(state, &mut recorded, outcome) {
@@ -42,10 +42,10 @@ pub(super) fn apply_all(state: &mut State, command: &CompleteActivities) -> Load
     write(state, recorded)
 }
 
-/// An instance that is read and not written back yet.
+/// An instance that has been read but not yet written back.
 struct Recorded {
     instance: Instance,
-    /// It has got something.
+    /// A result was recorded.
     changed: bool,
 }
 
@@ -80,13 +80,13 @@ fn settle(state: &mut State, recorded: &mut Option<Recorded>, command: &Complete
             Ok(Reply::Done)
         }
         None if state.close_detached_activity(task)? => Ok(Reply::Done),
-        // Tokens are signed, so the task existed; if this execution made it, it was answered.
+        // Tokens are signed, so the task existed. If this execution scheduled it, it already has a result.
         None if task.by > instance.begun() && task.by < state.id => Ok(Reply::Unchanged),
         None => stale,
     }
 }
 
-/// Writes an instance back that has got something, and offers its turn.
+/// Stores the instance if it changed, and offers its turn.
 fn write(state: &mut State, recorded: Option<Recorded>) -> Loaded<()> {
     let Some(Recorded { mut instance, changed: true }) = recorded else { return Ok(()) };
     state.store(&mut instance)?;

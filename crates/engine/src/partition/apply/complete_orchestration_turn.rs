@@ -30,7 +30,7 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
         return Ok(Reply::Refused(Refusal::StaleWorkItem));
     }
     if actions::end_it(&command.actions) {
-        // It is read last, and nothing has needed it since the start: all of the turn would be done again for it.
+        // The status index row is read last and is unused since the start. A late miss would repeat the whole turn.
         state.want_listed(&instance)?;
     }
     let was_pending = instance.status().shown() == StatusName::Pending;
@@ -54,7 +54,7 @@ fn is_current(state: &State, instance: &Instance, command: &CompleteOrchestratio
         && command.delivered <= instance.row.inbox.map_or(0, |inbox| inbox.length())
 }
 
-/// Takes what the worker took, and records that the turn was.
+/// Dequeues the events that the worker consumed, and records the turn.
 fn consume(
     state: &mut State,
     instance: &mut Instance,
@@ -108,7 +108,7 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
             state.offer_turn(&instance);
             Ok(())
         }
-        // A termination that was asked for is not undone by a turn that had not seen it.
+        // A turn that has not seen a requested termination cannot cancel it.
         (Outcome::ContinuesAsNew(_), Some(_)) => {
             state.append_history(&mut instance, addition)?;
             terminate::finish(state, &mut instance).map(|_| ())

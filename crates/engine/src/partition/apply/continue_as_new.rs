@@ -44,7 +44,7 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Beginnings are never carried over: a second one would restart the worker's code.
+/// Start events are never carried over, because a second one would restart the worker's code.
 fn is_carried(event: &HistoryEvent) -> bool {
     !matches!(event.kind, None | Some(EventKind::ExecutionStarted(_) | EventKind::OrchestratorStarted(_)))
 }

@@ -23,7 +23,7 @@ use crate::time::Timestamp;
 pub(super) fn apply(state: &mut State) -> Loaded<()> {
     let early = if mutants::active(mutants::TIMER_COMPARE) { Duration::from_secs(1) } else { Duration::ZERO };
     let after_now = state.at.plus(early).plus(Duration::from_nanos(1));
-    // What is read afterwards is asked for first: each row that is missed would have the whole page read again.
+    // Request the rows for later steps first, because each miss would reread the whole page.
     next_due(state, after_now)?;
     state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
     state.idle_before(after_now)?;
@@ -56,7 +56,7 @@ fn next_due(state: &State, after_now: Timestamp) -> Loaded<Option<Timestamp>> {
     Ok(others.into_iter().chain([timer]).flatten().min())
 }
 
-/// Asks for all instances and inboxes at once; and for short histories, which the turns that follow would miss one by one.
+/// Requests all instances and inboxes at once, and short histories, which the following turns would miss one by one.
 fn want_all(state: &State, due: &[DueRow]) -> Loaded<()> {
     let ids: Vec<InstanceId> = due.iter().filter_map(|row| InstanceId::parse(&row.instance).ok()).collect();
     let timers = due.iter().map(|row| keys::timer(row.number, row.task()));

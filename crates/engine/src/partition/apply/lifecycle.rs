@@ -28,7 +28,7 @@ const UNREAD_KEPT_SINCE: u32 = 4;
 /// The first edition in which a recursive termination passes its reason to descendants.
 const REASON_PASSED_SINCE: u32 = 5;
 
-/// Creates an instance of an id that is free.
+/// Creates an instance with an unused id.
 pub(super) fn create(
     state: &mut State,
     id: &InstanceId,
@@ -95,7 +95,7 @@ pub(super) fn parent_info(parent: &Parent) -> ParentInstanceInfo {
     }
 }
 
-/// How and with what an instance ends.
+/// An instance's final status and result.
 #[derive(Debug)]
 pub(super) struct End {
     pub(super) ending: Ending,
@@ -178,7 +178,7 @@ pub(super) fn tell_parent(
     send_child_ended(state, parent, result, failure)
 }
 
-/// Tells a parent about its child's end, whether the child ever existed or not.
+/// Notifies a parent that its child has ended, even if the child was never created.
 pub(super) fn send_child_ended(
     state: &mut State,
     parent: Parent,
@@ -189,7 +189,7 @@ pub(super) fn send_child_ended(
     state.send(&target, MessageBody::ChildEnded(ChildEnded { parent, result, failure }))
 }
 
-/// Hands what the execution left open to a sweep, if there is anything.
+/// Schedules a sweep of the execution's open work, if it has any.
 fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool, reason: Option<String>) {
     let row = &mut *instance.row;
     let waiting = row.inbox.take().is_some_and(|inbox| inbox.length() > 0);
@@ -206,7 +206,7 @@ fn leave_open_work(state: &mut State, instance: &mut Instance, recursive: bool, 
     }
 }
 
-/// Passes a recursive termination on, through an instance that has ended before it came.
+/// Propagates a recursive termination through an instance that has already ended.
 pub(super) fn terminate_children(
     state: &mut State,
     instance: &mut Instance,
@@ -220,7 +220,7 @@ pub(super) fn terminate_children(
     state.store(instance)
 }
 
-/// What terminates the children of an instance; `None`: it has none.
+/// The sweep that terminates an instance's children; `None` if it has none.
 fn sweep_of_children(state: &State, instance: &Instance, reason: Option<String>) -> Option<SweepRow> {
     let row = &instance.row;
     let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
@@ -234,11 +234,11 @@ fn sweep_of_children(state: &State, instance: &Instance, reason: Option<String>)
 pub(super) enum Reach {
     Instance,
     Children,
-    /// They go to its family, for another attempt to inherit.
+    /// The children move to the instance's family, for the next attempt to inherit.
     Bequeathed,
 }
 
-/// Removes an ended instance and tells its parent, which need not find it any more.
+/// Removes an ended instance and notifies its parent, which stops tracking it.
 pub(super) fn remove(state: &mut State, instance: &Instance, reach: Reach) -> Loaded<()> {
     if let Some(parent) = instance.row.parent.as_deref().cloned() {
         send_forget_child(state, parent)?;
@@ -246,13 +246,13 @@ pub(super) fn remove(state: &mut State, instance: &Instance, reach: Reach) -> Lo
     remove_for_parent(state, instance, reach)
 }
 
-/// Tells a parent that there is no child of this step to be found.
+/// Notifies a parent that this step has no child instance.
 pub(super) fn send_forget_child(state: &mut State, parent: Parent) -> Loaded<()> {
     let Ok(to) = InstanceId::parse(&parent.instance) else { return Ok(()) };
     state.send(&to, MessageBody::ForgetChild(ForgetChild { parent }))
 }
 
-/// Removes an ended instance; what it leaves behind goes with a sweep.
+/// Removes an ended instance and leaves its other rows to a sweep.
 pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: Reach) -> Loaded<()> {
     state.unlist_finished(instance)?;
     state.tell(Lifecycle::Purged, instance, "")?;

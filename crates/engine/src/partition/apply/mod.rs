@@ -34,7 +34,7 @@ use crate::partition::{collections, feed, import, schedules, singletons};
 use crate::rows::{Loaded, WorkingSet};
 use crate::time::Timestamp;
 
-/// What a command changes and what must happen then, or which rows are missing to say.
+/// Computes a command's changes and effects, or returns the missing rows.
 pub(crate) fn run(
     rows: &WorkingSet,
     id: LogId,
@@ -105,7 +105,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
     }
 }
 
-/// Answers a client: as before where the request was answered already, otherwise by doing it.
+/// Executes a client request and replies. A retry gets the stored reply instead.
 fn client<'a>(
     state: &mut State<'a>,
     call: Option<(&RequestId, Option<u64>)>,
@@ -124,7 +124,7 @@ fn client<'a>(
     Ok(())
 }
 
-/// Answers a worker or the leader.
+/// Executes a worker's or the leader's command, and replies.
 fn answer<'a>(state: &mut State<'a>, act: impl FnOnce(&mut State<'a>) -> Loaded<Reply>) -> Loaded<()> {
     let reply = act(state)?;
     state.effect(Effect::Reply(reply));

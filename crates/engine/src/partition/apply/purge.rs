@@ -19,7 +19,7 @@ pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     let instance = instance.filter(|it| command.only.as_ref().is_none_or(|only| passes(it, only, state.at)));
     let Some(instance) = instance else { return Ok(Reply::Purged { count: 0 }) };
     let reach = if command.recursive { Reach::Children } else { Reach::Instance };
-    // Where requests have no ids there is one node, and no start can come again.
+    // Requests lack ids only in a single-node deployment, where no start is resent.
     if command.request.is_some() {
         state.remember_start(&instance)?;
     }
@@ -32,7 +32,7 @@ pub(super) fn apply(state: &mut State, command: &Purge) -> Loaded<Reply> {
     Ok(Reply::Purged { count: 1 })
 }
 
-/// The prefix is left out: an id stays what it is.
+/// Omits the prefix, because an instance's id cannot change.
 impl From<&InstancesFilter> for PurgeFilter {
     fn from(filter: &InstancesFilter) -> Self {
         Self {

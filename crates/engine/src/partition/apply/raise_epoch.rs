@@ -13,7 +13,7 @@ pub(super) fn apply(state: &mut State, command: &RaiseEpoch) -> Loaded<Reply> {
     let meta = &mut state.meta;
     let (had, given) = ((meta.lineage, meta.lease), (command.lineage, command.lease));
     let falls = given < had && !mutants::active(mutants::LEASE_EPOCH_FALLS);
-    // The first lease of a partition may have begun before it was known whose it is.
+    // A partition's first lease may have begun before its owner was known.
     let is_owned = meta.lease > 1 || !meta.owner.is_empty() || !meta.app.is_empty();
     let is_another_app = command.app != meta.app && !mutants::active(mutants::LEASE_OF_TWO_APPS);
     let is_anothers = given == had && is_owned && (command.owner != meta.owner || is_another_app);

@@ -44,7 +44,7 @@ mod tests {
     use crate::rows::WorkingSet;
     use crate::time::Timestamp;
 
-    /// What an instance says to an event when so many wait already; only the last chunk is looked at.
+    /// The reply to an event when `waiting` events are already queued. Only the last chunk is read.
     fn raised(waiting: u32) -> Reply {
         let head = QueueHead::of_length(waiting);
         let mut instance = Instance::from_row(InstanceId::trusted("a"), InstanceRow::default().into());
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inbox_takes_its_last_event_and_refuses_the_next() {
+    fn an_inbox_accepts_events_up_to_its_limit() {
         assert_eq!(raised(limits::INBOX_EVENTS_MAX - 1), Reply::Done);
         assert_eq!(raised(limits::INBOX_EVENTS_MAX), Reply::Refused(Refusal::InboxFull));
     }

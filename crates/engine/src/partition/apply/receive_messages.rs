@@ -28,8 +28,7 @@ const EXISTS: &str = "SubOrchestrationExists";
 /// The first edition in which a parent that purges a child, or starts it again, does not wait for a
 /// worker to confirm the child's termination.
 const TERMINATION_HASTENED_SINCE: u32 = 4;
-/// The first edition in which a child that is started again has the children of its earlier
-/// attempts.
+/// The first edition in which a retried child inherits the children of its earlier attempts.
 const FAMILY_INHERITED_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> {
@@ -140,7 +139,7 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
     Ok(())
 }
 
-/// Whichever of the parent's executions it was that started it.
+/// Matches a child started by any execution of the parent.
 pub(super) fn is_child_of(instance: &Instance, parent: &Parent) -> bool {
     instance.row.parent.as_ref().is_some_and(|known| known.instance == parent.instance)
 }

@@ -40,7 +40,7 @@ pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<R
     Ok(Reply::Started { instance: id, by: state.id })
 }
 
-/// Whether this very call has made the instance already.
+/// Whether an earlier attempt of this request created the instance.
 fn is_again(command: &StartOrchestration, existing: &Instance) -> bool {
     existing.first_execution() == command.execution && !mutants::active(mutants::START_NOT_KNOWN_AGAIN)
 }
@@ -50,12 +50,12 @@ fn may_replace(command: &StartOrchestration, existing: &Instance) -> bool {
     command.reuse.as_ref().is_some_and(|policy| policy.replaceable.contains(&status))
 }
 
-/// Frees the id of an instance for another.
+/// Removes an instance so that its id can be reused.
 pub(super) fn replace(state: &mut State, mut existing: Instance) -> Loaded<()> {
-    // A termination that was asked for reaches as far as it was to.
+    // A pending termination keeps its requested scope.
     terminate::finish(state, &mut existing)?;
     if !existing.is_ended() {
-        // Its turn goes too: the next one may have another name, and be for other workers.
+        // Withdraw its turn too: the new instance may have another name and need other workers.
         terminate::end_now(state, &mut existing, None, false)?;
     }
     state.remember_start(&existing)?;

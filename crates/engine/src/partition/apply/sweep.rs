@@ -120,8 +120,8 @@ fn purge_child(state: &mut State, row: &ChildRow) -> Loaded<()> {
     state.send(&child, MessageBody::PurgeInstance(message))
 }
 
-/// Tells the children to end, a page at a time: first those of the execution, then those of the
-/// executions before it. True when all are told.
+/// Sends terminations to a page of children: first this execution's, then those of earlier ones. Returns whether all
+/// have been sent.
 fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded<bool> {
     let earlier = (sweep.family != 0).then_some((keys::EARLIER_CHILD, sweep.family));
     for (room, number) in [(keys::CHILD, sweep.execution)].into_iter().chain(earlier) {
@@ -149,7 +149,7 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
 }
 
 fn terminate_child(state: &mut State, row: ChildRow, reason: Option<String>) -> Loaded<()> {
-    // One that has ended may have children that have not.
+    // An ended child may have running children.
     let is_there = row.standing() != ChildStatus::Removed;
     let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_there) else { return Ok(()) };
     let message = TerminateInstance {

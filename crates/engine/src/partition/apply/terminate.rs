@@ -16,8 +16,7 @@ use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
-/// The first edition in which a suspended instance gets no last turn, in which it would act on all
-/// that was held.
+/// The first edition in which a suspended instance gets no final turn, which would process all its buffered events.
 const HELD_STAYS_HELD_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &Terminate) -> Loaded<Reply> {
@@ -27,7 +26,7 @@ pub(super) fn apply(state: &mut State, command: &Terminate) -> Loaded<Reply> {
     terminate(state, &mut instance, command.output.clone(), command.recursive)
 }
 
-/// Asks for an end, or ends.
+/// Requests termination from the worker, or terminates immediately.
 pub(super) fn terminate(
     state: &mut State,
     instance: &mut Instance,
@@ -90,7 +89,7 @@ pub(super) fn hasten_for_descendants(state: &mut State, instance: &Instance) {
     }
 }
 
-/// The leader's patience is over.
+/// Forces termination after the leader's timeout.
 pub(super) fn apply_force(state: &mut State, command: &ForceTerminate) -> Loaded<Reply> {
     let Some(mut instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Unchanged);
@@ -101,7 +100,7 @@ pub(super) fn apply_force(state: &mut State, command: &ForceTerminate) -> Loaded
     finish(state, &mut instance)
 }
 
-/// Ends an instance that waits for its worker's confirmation, with the output asked for.
+/// Ends an instance that awaits its worker's confirmation, with the requested output.
 pub(super) fn finish(state: &mut State, instance: &mut Instance) -> Loaded<Reply> {
     let Status::Terminating(terminating) = instance.status() else { return Ok(Reply::Unchanged) };
     let recursive = terminating.recursive;

@@ -93,7 +93,7 @@ pub struct ReadResult {
     /// The last key or name, if more follow.
     #[prost(string, optional, tag = "3")]
     pub next: Option<String>,
-    /// Of a dry run.
+    /// The outcome of a dry run.
     #[prost(enumeration = "Verdict", tag = "4")]
     pub verdict: i32,
 }

@@ -11,27 +11,27 @@ use crate::partition::command::{Moment, RequestId, TokenEpoch};
 /// Queues an entity operation without a reply.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SignalEntity {
-    /// The entity; parsed before.
+    /// The entity id, already validated.
     #[prost(string, tag = "1")]
     pub entity: String,
-    /// Set where a repeat of this call must not be a second one.
+    /// If set, deduplicates retries.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// The operation; its time, if it has one, is when it is put into the mailbox.
+    /// The operation. If it has a scheduled time, it enters the mailbox then.
     #[prost(message, required, boxed, tag = "3")]
     pub event: Box<HistoryEvent>,
 }
 
-/// Removes an entity's state; what waits in its mailbox finds it without one.
+/// Deletes an entity's state. Queued operations then find no state.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteEntity {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
     /// See [`SignalEntity::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Who asks. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    /// The caller. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
     #[prost(string, tag = "3")]
     pub caller: String,
 }
@@ -39,21 +39,21 @@ pub struct DeleteEntity {
 /// Releases a lock whose holder's execution has ended.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReleaseLock {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
     /// See [`SignalEntity::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Who holds it: another holder's lock stays.
+    /// The expected holder. Another holder's lock is not released.
     #[prost(message, required, tag = "3")]
     pub section: Section,
 }
 
-/// Brings a stuck entity back.
+/// Resumes a stuck entity.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ResumeEntity {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
     /// See [`SignalEntity::request`].
@@ -61,39 +61,39 @@ pub struct ResumeEntity {
     pub request: Option<RequestId>,
 }
 
-/// A worker's answer to an entity's batch. `epoch`, `turn` and `delivered` come from the signed token.
+/// A worker's result for an entity batch. `epoch`, `turn` and `delivered` come from the signed token.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CompleteEntityBatch {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
-    /// The life of the entity that the batch belongs to.
+    /// The entity incarnation that the batch belongs to.
     #[prost(string, tag = "2")]
     pub execution: String,
-    /// The epoch the batch was handed out in.
+    /// The epoch in which the batch was dispatched.
     #[prost(message, required, tag = "3")]
     pub epoch: TokenEpoch,
-    /// Which batch of this life, from 1.
+    /// The batch's number in this incarnation, from 1.
     #[prost(uint64, tag = "4")]
     pub turn: u64,
     /// How many operations the batch had.
     #[prost(uint32, tag = "5")]
     pub delivered: u32,
-    /// What came of the first of them, in order; the rest is handed out again.
+    /// Results for a prefix of the operations, in order. The rest are dispatched again.
     #[prost(message, repeated, tag = "6")]
     pub results: Vec<OperationResult>,
-    /// The state from here on; absent: it has none.
+    /// The new state; absent if the entity has none.
     #[prost(string, optional, tag = "7")]
     pub state: Option<String>,
-    /// `state` says nothing: the entity keeps what it has.
+    /// Ignores `state` and keeps the current one.
     #[prost(bool, tag = "8")]
     pub keeps_state: bool,
-    /// What the operations asked for, in order.
+    /// The operations' actions, in order.
     #[prost(message, repeated, tag = "9")]
     pub actions: Vec<OperationAction>,
 }
 
-/// What came of one operation.
+/// The result of one operation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OperationResult {
     /// JSON text, on success.
@@ -104,10 +104,10 @@ pub struct OperationResult {
     pub failure: Option<FailureDetails>,
 }
 
-/// One thing an operation asked for.
+/// An action requested by an operation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct OperationAction {
-    /// What it is.
+    /// The variant and its data.
     #[prost(oneof = "OperationActionKind", tags = "1, 2")]
     pub kind: Option<OperationActionKind>,
 }
@@ -123,36 +123,36 @@ pub enum OperationActionKind {
     Start(Box<StartDetached>),
 }
 
-/// A batch that no worker can take, or that failed too often: its calls fail, its signals stay, and
-/// the entity is held with the reason until it is resumed.
+/// Handles a batch that no worker can run or that failed too often. Its calls fail, its signals stay queued, and the
+/// entity is marked stuck, with the reason, until it is resumed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MarkEntityStuck {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
-    /// The life it is about.
+    /// The affected incarnation.
     #[prost(string, tag = "2")]
     pub execution: String,
-    /// The batch it is about.
+    /// The affected batch.
     #[prost(uint64, tag = "3")]
     pub turn: u64,
     /// How many operations the batch had.
     #[prost(uint32, tag = "4")]
     pub delivered: u32,
-    /// For people: what happened and what helps.
+    /// The cause and remedy, for display.
     #[prost(string, tag = "5")]
     pub reason: String,
 }
 
-/// Goes on passing over cancelled lock requests at the head of a mailbox, a page at a time.
+/// Skips the next page of cancelled lock requests at the head of a mailbox.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AdvanceEntity {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
 }
 
-/// A critical section: who holds locks, or wants to.
+/// A critical section that holds or requests locks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Section {
     /// The orchestration.
@@ -169,27 +169,27 @@ pub struct Section {
 /// An operation for an entity.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityOperation {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
-    /// An `EntityOperationSignaled`, or an `EntityOperationCalled` that names whom to answer.
+    /// An `EntityOperationSignaled`, or an `EntityOperationCalled` that names its caller.
     #[prost(message, required, boxed, tag = "2")]
     pub event: Box<HistoryEvent>,
 }
 
-/// What came of a call.
+/// The result of an entity call.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EntityReplied {
-    /// Who called.
+    /// The calling instance.
     #[prost(string, tag = "1")]
     pub instance: String,
-    /// The execution that called: no other is told.
+    /// The calling execution. No other receives the reply.
     #[prost(string, tag = "2")]
     pub execution: String,
-    /// Which of its calls.
+    /// The call's request id.
     #[prost(string, tag = "3")]
     pub request: String,
-    /// What came of it.
+    /// The output or failure.
     #[prost(message, required, tag = "4")]
     pub result: OperationResult,
 }
@@ -197,13 +197,13 @@ pub struct EntityReplied {
 /// A lock request, forwarded from entity to entity.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LockEntities {
-    /// Who wants the locks.
+    /// The requesting critical section.
     #[prost(message, required, tag = "1")]
     pub section: Section,
     /// The entities, sorted and deduplicated. This global order prevents deadlock.
     #[prost(string, repeated, tag = "2")]
     pub entities: Vec<String>,
-    /// Which of them is next; those before are locked.
+    /// The index of the next entity. Those before it are locked.
     #[prost(uint32, tag = "3")]
     pub position: u32,
     /// A [`LockWay`].
@@ -214,22 +214,22 @@ pub struct LockEntities {
 /// How a lock request, or its cancellation, gets to its next entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum LockWay {
-    /// From the entity before, as until edition 3. It may overtake what its orchestration has sent there earlier.
+    /// Directly from the previous entity, as through edition 3. It may overtake the orchestration's earlier messages.
     Straight = 0,
-    /// From its orchestration's partition, and so behind all that.
+    /// From the orchestration's partition, and so ordered behind those messages.
     FromOrchestration = 1,
     /// It is returning to the orchestration's partition.
     ToOrchestration = 2,
 }
 
 impl LockEntities {
-    /// The same, as it leaves an entity.
+    /// The request as forwarded by an entity.
     pub(crate) fn onward(self) -> Self {
         let way = if self.way() == LockWay::Straight { LockWay::Straight } else { LockWay::ToOrchestration };
         Self { position: self.position.saturating_add(1), way: way.into(), ..self }
     }
 
-    /// The same, as it leaves its orchestration's partition again; `None`: it has come for an entity.
+    /// The request as relayed by the orchestration's partition; `None` if it is addressed to an entity.
     pub(crate) fn relayed(&self) -> Option<Self> {
         let way = LockWay::FromOrchestration.into();
         (self.way() == LockWay::ToOrchestration).then(|| Self { way, ..self.clone() })
@@ -252,13 +252,13 @@ pub struct LocksGranted {
     pub section: Section,
 }
 
-/// A section gives one lock back.
+/// Releases one lock of a critical section.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UnlockEntity {
-    /// The entity.
+    /// The entity id.
     #[prost(string, tag = "1")]
     pub entity: String,
-    /// Whose lock.
+    /// The lock holder.
     #[prost(message, required, tag = "2")]
     pub section: Section,
 }
@@ -266,7 +266,7 @@ pub struct UnlockEntity {
 /// Follows a lock request that was not granted yet, releases what it has locked and ends it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CancelLocks {
-    /// The request, as it was sent; `position` is the next entity to look at.
+    /// The original request. `position` is the next entity to visit.
     #[prost(message, required, tag = "1")]
     pub request: LockEntities,
 }
@@ -274,7 +274,7 @@ pub struct CancelLocks {
 /// Starts an orchestration for an entity, which does not wait for it. Dropped where the id is in use.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StartDetached {
-    /// The instance; empty in an action that leaves it to us.
+    /// The instance id. If an action leaves it empty, the engine generates one.
     #[prost(string, tag = "1")]
     pub instance: String,
     /// Its execution; empty in an action.
@@ -283,13 +283,13 @@ pub struct StartDetached {
     /// The orchestration's name.
     #[prost(string, tag = "3")]
     pub name: String,
-    /// The version asked for.
+    /// The requested version.
     #[prost(string, optional, tag = "4")]
     pub version: Option<String>,
     /// JSON text.
     #[prost(string, optional, tag = "5")]
     pub input: Option<String>,
-    /// Not before this time.
+    /// The earliest time to run.
     #[prost(message, optional, tag = "6")]
     pub scheduled_start: Option<Moment>,
     /// W3C trace context.
@@ -298,7 +298,7 @@ pub struct StartDetached {
     /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "8")]
     pub tags: BTreeMap<String, String>,
-    /// Whether an instance that has ended gives its id up for this one. From edition 4 on.
+    /// Whether it replaces a finished instance with this id. From edition 4 on.
     #[prost(bool, tag = "9")]
     pub replaces_finished: bool,
 }

@@ -43,7 +43,7 @@ pub(crate) fn entities_are_something(all: &Everything) -> Option<Violation> {
     })
 }
 
-/// A row of the table that is not expected, or the reverse.
+/// The key of an unexpected or missing row of the table.
 fn odd(all: &Everything, room: u8, expected: &BTreeSet<Key>) -> Option<Key> {
     let kept: BTreeSet<Key> = all.room(KeyBuilder::room(room)).map(|(key, _)| key.clone()).collect();
     kept.symmetric_difference(expected).next().cloned()

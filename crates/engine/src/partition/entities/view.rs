@@ -20,32 +20,32 @@ use crate::time::Timestamp;
 /// An entity's operations to hand to a worker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Batch {
-    /// The entity.
+    /// The entity id.
     pub entity: EntityId,
-    /// Which of its lives.
+    /// The entity's incarnation.
     pub execution: String,
-    /// Which batch of this life, from 1.
+    /// The batch's number in this incarnation, from 1.
     pub turn: u64,
-    /// JSON text; absent: it has none.
+    /// JSON text; absent if the entity has no state.
     pub state: Option<String>,
     /// Encoded events, `EntityOperationSignaled` or `EntityOperationCalled`, in order.
     pub operations: Vec<Bytes>,
 }
 
-/// An entity as it stands.
+/// An entity's current state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntityView {
-    /// The entity.
+    /// The entity id.
     pub entity: EntityId,
     /// When it last changed.
     pub modified: Timestamp,
-    /// How much waits in its mailbox.
+    /// The number of items in its mailbox.
     pub backlog: u32,
     /// The lock holder, if any.
     pub lock: Option<LockView>,
     /// Bytes of its state; `None`: it has none.
     pub state_bytes: Option<u32>,
-    /// JSON text; only where it was asked for.
+    /// JSON text; set only if requested.
     pub state: Option<String>,
     /// Why no worker can run it.
     pub stuck: Option<String>,
@@ -54,61 +54,61 @@ pub struct EntityView {
 /// A lock that is held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockView {
-    /// By whom.
+    /// The holder.
     pub section: Section,
-    /// Since when.
+    /// When it was acquired.
     pub since: Timestamp,
 }
 
-/// Which entities are meant; what is empty or absent does not restrict.
+/// Selects entities. Empty or absent fields match everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EntitiesFilter {
-    /// Ids that begin so.
+    /// Id prefix.
     pub prefix: String,
-    /// Changed then or later.
+    /// Inclusive lower bound of the modification time.
     pub modified_from: Option<Timestamp>,
-    /// Changed before.
+    /// Exclusive upper bound of the modification time.
     pub modified_to: Option<Timestamp>,
-    /// Of which kind.
+    /// The category to list.
     pub kind: EntitiesKind,
 }
 
-/// Which kind of entities are meant.
+/// A category of entities to list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum EntitiesKind {
-    /// Those that have a state.
+    /// Entities that have state.
     #[default]
     WithState,
-    /// Also those that have no state, only a lock or something waiting.
+    /// Includes entities that have only a lock or queued items.
     All,
-    /// Those that no worker can run, with a state or without.
+    /// Entities that no worker can run, with or without state.
     Stuck,
 }
 
 /// A page of entities.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntitiesPage {
-    /// In order of their ids; may be fewer than asked for, even none, although more follow.
+    /// In id order. May be short, or even empty, although more follow.
     pub entities: Vec<EntityView>,
-    /// Where to go on; `None`: there are no more.
+    /// The cursor of the next page, if there is one.
     pub next: Option<EntityId>,
 }
 
-/// A locked entity and who waits for it.
+/// A locked entity and its waiters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockedEntity {
-    /// The entity.
+    /// The entity id.
     pub entity: EntityId,
-    /// Who holds it.
+    /// The current lock.
     pub holder: LockView,
-    /// Some of those who wait for the lock, at most [`WAITERS_MAX`].
+    /// Up to [`WAITERS_MAX`] of the waiting critical sections.
     pub waiters: Vec<LockView>,
 }
 
-/// Waiting sections that are shown of one entity.
+/// Maximum waiters listed per entity.
 pub const WAITERS_MAX: usize = 64;
 
-/// The batch that can be handed out now, if there is one. `epoch` must be the partition's own.
+/// The batch that is ready for dispatch, if any. `epoch` must be the partition's own.
 pub fn batch(rows: &WorkingSet, id: &EntityId, epoch: Epoch) -> Result<Option<Batch>, Needs> {
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
@@ -144,7 +144,7 @@ fn state(tx: &Transaction, entity: &Entity) -> Loaded<Option<String>> {
     Ok(text)
 }
 
-/// The entity as it stands; its state only with `with_state`.
+/// Looks up an entity, including its state if `with_state` is set.
 pub fn entity(rows: &WorkingSet, id: &EntityId, with_state: bool) -> Result<Option<EntityView>, Needs> {
     let tx = Transaction::new(rows);
     let Some(entity) = load(&tx, id)? else { return Ok(None) };
@@ -215,7 +215,7 @@ pub fn entities(
     Ok(EntitiesPage { entities, next })
 }
 
-/// Locked entities after `after`, in order of their ids, with those who wait for them.
+/// Locked entities after `after`, in id order, with their waiters.
 pub fn locks(rows: &WorkingSet, after: Option<&EntityId>, limit: usize) -> Result<Vec<LockedEntity>, Needs> {
     let tx = Transaction::new(rows);
     let all = Range::all(KeyBuilder::room(keys::LOCKED), limit);

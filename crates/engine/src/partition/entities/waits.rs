@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::partition::command::Section;
 use crate::partition::view::LockedEntity;
 
-/// Sections that can never go on, because they wait, directly or through others, for themselves.
+/// Critical sections that are blocked, directly or transitively, by a wait cycle.
 pub fn circle(locks: &[LockedEntity]) -> BTreeSet<&Section> {
-    // For how many locks each waits, and who waits for those that each holds.
+    // How many locks each section awaits, and the waiters behind each holder.
     let mut stopped: BTreeMap<&Section, usize> = BTreeMap::new();
     let mut behind: BTreeMap<&Section, Vec<&Section>> = BTreeMap::new();
     for lock in locks {
@@ -61,14 +61,14 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_no_circle() {
+    fn a_queue_is_not_a_deadlock() {
         assert_eq!(circle_of(&[]), [] as [&str; 0]);
         let locks = [locked("@a@1", "x", &["y", "z"]), locked("@a@2", "y", &["z"])];
         assert_eq!(circle_of(&locks), [] as [&str; 0]);
     }
 
     #[test]
-    fn a_long_queue_is_gone_through_once() {
+    fn a_long_queue_is_traversed_once() {
         let link = |it: u32| locked(&format!("@a@{it}"), &it.to_string(), &[(it + 1).to_string().as_str()]);
         let mut locks: Vec<LockedEntity> = (0..30_000).map(link).collect();
         assert!(circle(&locks).is_empty());
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn two_that_hold_what_the_other_wants_are_a_circle_and_so_is_who_waits_behind() {
+    fn a_deadlock_includes_the_cycle_and_its_waiters() {
         let locks = [locked("@a@1", "x", &["y"]), locked("@a@2", "y", &["x", "z"]), locked("@a@3", "w", &[])];
         assert_eq!(circle_of(&locks), ["x", "y", "z"]);
     }

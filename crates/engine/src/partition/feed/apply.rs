@@ -32,18 +32,18 @@ pub(crate) fn configure(state: &mut State, command: &ConfigureFeed) -> Loaded<Re
     Ok(if steps == Steps::None { Reply::Unchanged } else { Reply::Done })
 }
 
-/// What a bounded step has left to do.
+/// The result of a bounded step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Steps {
     /// Nothing had to change.
     None,
-    /// Something has.
+    /// Something changed.
     Some,
-    /// And there is more.
+    /// Something changed, and more work remains.
     More,
 }
 
-/// Gives each new subscription a cursor; whether there was one.
+/// Gives each new subscription a cursor. Returns whether any was new.
 fn subscribe(state: &mut State, wanted: &[String], last: u64) -> Loaded<bool> {
     let mut any = false;
     for name in wanted {
@@ -79,7 +79,7 @@ fn unsubscribe_others(state: &mut State, wanted: &[String]) -> Loaded<Steps> {
     Ok(steps)
 }
 
-/// Forgets a page of events.
+/// Deletes a page of events.
 fn forget_events(state: &mut State) -> Loaded<Steps> {
     let page = state.tx.range(&Range::all(KeyBuilder::room(EVENT), limits::CASCADE_ROWS_MAX))?;
     let Some((last, _)) = page.last() else { return Ok(Steps::None) };
@@ -124,7 +124,7 @@ pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeFeed) -> Loade
         command.upto.min(head.last)
     };
     if upto > cursor.upto {
-        // What went before it could be delivered is behind the first that is left.
+        // Events that were trimmed before delivery precede the first retained one.
         let gone = head.first.saturating_sub(1).min(upto);
         cursor.missed += gone.saturating_sub(cursor.upto);
         cursor.upto = upto;

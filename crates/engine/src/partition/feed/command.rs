@@ -8,7 +8,7 @@ use crate::partition::feed::Lifecycle;
 /// omitted one is deleted with its dead letters.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ConfigureFeed {
-    /// Events to keep; 0: none, and forget what there is.
+    /// Events to retain. 0 disables the feed and deletes its events.
     #[prost(uint64, tag = "1")]
     pub keep: u64,
     /// Names of subscriptions.
@@ -16,16 +16,16 @@ pub struct ConfigureFeed {
     pub subscriptions: Vec<String>,
 }
 
-/// The leader: a subscription has everything up to an event, or there is no hope for it.
+/// Leader: all of a subscription's events up to a number were delivered or dead-lettered.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AcknowledgeFeed {
-    /// Which subscription.
+    /// The subscription's name.
     #[prost(string, tag = "1")]
     pub subscription: String,
     /// Up to and including this event.
     #[prost(uint64, tag = "2")]
     pub upto: u64,
-    /// Those that could not be delivered, now or again.
+    /// Events whose delivery or redelivery failed.
     #[prost(message, repeated, tag = "3")]
     pub dead: Vec<Undelivered>,
     /// Dead letters that have now been delivered.
@@ -39,7 +39,7 @@ pub struct TellOfLease {
     /// The expected lease cursor. On a mismatch the command has no effect.
     #[prost(message, optional, tag = "1")]
     pub after: Option<LeasePlace>,
-    /// How far it is then.
+    /// The new lease cursor.
     #[prost(message, required, tag = "2")]
     pub upto: LeasePlace,
     /// The oldest first.
@@ -47,37 +47,37 @@ pub struct TellOfLease {
     pub events: Vec<LeaseEvent>,
 }
 
-/// How far a lease is.
+/// A cursor in the sequence of lease changes.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LeasePlace {
-    /// The epoch that was given last.
+    /// The last issued epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// What became of it.
+    /// The lease's state in that epoch.
     #[prost(enumeration = "LeaseStands", tag = "2")]
     pub stands: i32,
 }
 
-/// How a lease stands.
+/// The state of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum LeaseStands {
     /// A move is in progress.
     Moving = 0,
-    /// It is where it went.
+    /// The move has completed.
     Granted = 1,
-    /// It is where it went; that site is gone, and it stays there.
+    /// The owner site is down and keeps the lease.
     Unowned = 2,
 }
 
 impl LeasePlace {
-    /// Its place among moves, which only rises.
+    /// A sort key that rises as moves start and complete.
     pub(crate) fn of_move(self) -> (u64, bool) {
         (self.epoch, self.stands() != LeaseStands::Moving)
     }
 }
 
-/// Something that became of the hub's lease.
+/// An event about the hub's lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaseEvent {
     /// The kind of lifecycle event.
@@ -86,13 +86,13 @@ pub struct LeaseEvent {
     /// The event's time; the entry's if absent.
     #[prost(message, optional, tag = "2")]
     pub at: Option<Moment>,
-    /// The epoch that it brought, or that it happened in.
+    /// The epoch that the event started or occurred in.
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
-    /// The owner until then.
+    /// The previous owner.
     #[prost(string, tag = "4")]
     pub from: String,
-    /// Where it goes, or went.
+    /// The target site.
     #[prost(string, tag = "5")]
     pub to: String,
     /// Why the lease changed.
@@ -101,13 +101,13 @@ pub struct LeaseEvent {
     /// The requester's name.
     #[prost(string, tag = "7")]
     pub by: String,
-    /// The operation of all events of one move.
+    /// The operation id shared by all events of one move.
     #[prost(string, tag = "8")]
     pub operation: String,
-    /// The app that owned it until then; empty: every app's workers were given work.
+    /// The previous owner app; empty for any app.
     #[prost(string, tag = "9")]
     pub from_app: String,
-    /// The app that owns it, or will.
+    /// The target app.
     #[prost(string, tag = "10")]
     pub to_app: String,
 }
@@ -115,10 +115,10 @@ pub struct LeaseEvent {
 /// An event that could not be delivered.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Undelivered {
-    /// Its number.
+    /// The event's number.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// What the last attempt said.
+    /// The last attempt's error.
     #[prost(string, tag = "2")]
     pub why: String,
     /// How many attempts there were.
@@ -129,13 +129,13 @@ pub struct Undelivered {
 /// Client: redeliver dead letters.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ResendEvents {
-    /// Which subscription's.
+    /// The subscription's name.
     #[prost(string, tag = "1")]
     pub subscription: String,
-    /// Set where a repeat of this call must not be a second one.
+    /// If set, deduplicates retries.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// Which events; none named: a page of all of them.
+    /// The events to redeliver. Empty selects one page of all dead letters.
     #[prost(uint64, repeated, tag = "3")]
     pub numbers: Vec<u64>,
 }

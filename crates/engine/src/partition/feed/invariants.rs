@@ -5,8 +5,7 @@ use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::rows::{KeyBuilder, WorkingSet, decode};
 
-/// What is wrong with the feed, if anything: its numbers have a gap, or a count is not that of the
-/// rows.
+/// Reports a gap in the event numbers, or a count that does not match the rows.
 pub(crate) fn feed_is_contiguous(rows: &WorkingSet) -> Option<String> {
     let room = |builder: KeyBuilder| rows.between(&builder.clone().key(), &builder.end());
     let head = rows

@@ -17,47 +17,47 @@ mod view;
 
 pub use view::{DeadLetter, FeedStatus, LifecycleEvent, Subscription, dead_letters, events, standing};
 
-/// What became of an instance, or of the hub's lease. Numbers are stored and never reused.
+/// The kind of a feed event. Numbers are stored and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Lifecycle {
-    /// It was created, or its scheduled start has come.
+    /// The instance was created, or reached its scheduled start.
     Started = 1,
     /// The instance was suspended.
     Suspended = 2,
-    /// It goes on.
+    /// The instance was resumed.
     Resumed = 3,
-    /// No worker can take it.
+    /// No worker can run the instance.
     Stuck = 4,
-    /// It finished with an output.
+    /// The instance completed with an output.
     Completed = 5,
-    /// It finished with a failure.
+    /// The instance failed.
     Failed = 6,
     /// The instance was terminated.
     Terminated = 7,
-    /// It was removed.
+    /// The instance was purged.
     Purged = 8,
-    /// It had failed and tries again.
+    /// The failed instance was rewound.
     Rewound = 9,
-    /// It was imported from a backup.
+    /// The instance was imported from a backup.
     Restored = 10,
     /// A handover of the hub's lease has started.
     HandoverStarted = 20,
-    /// It is at the other site.
+    /// The lease has reached the target site.
     HandoverCompleted = 21,
-    /// It is back at its owner, or was never away.
+    /// The lease has returned to its owner, or never left.
     HandoverAborted = 22,
-    /// Its site is gone: another one gets it.
+    /// The owner site is down, and the lease is moving to another.
     Failover = 23,
-    /// A site has given it away.
+    /// A site has handed the lease over.
     Released = 24,
-    /// A site that is gone has it no more.
+    /// A site that is down has lost the lease.
     Lost = 25,
-    /// A site has it.
+    /// A site has acquired the lease.
     Acquired = 26,
-    /// Its site is gone, and no other can or may have it.
+    /// The owner site is down, and no other is able or allowed to take over.
     Unowned = 27,
-    /// A worker of another app than the owner's came and was sent away.
+    /// A worker of a non-owner app was rejected.
     RefusedWorker = 28,
     /// Workers of two apps receive the hub's work.
     SeveralApps = 29,
@@ -86,7 +86,7 @@ pub enum Lifecycle {
 }
 
 impl Lifecycle {
-    /// All: those of instances in the order of an instance's life, then those of leases, backups and links.
+    /// All kinds: instance events in lifecycle order, then lease, backup and link events.
     pub const ALL: [Self; 31] = [
         Self::Started,
         Self::Suspended,

@@ -9,16 +9,16 @@ pub(crate) const EVENT: u8 = 0x40;
 pub(crate) const CURSOR: u8 = 0x41;
 pub(crate) const LETTER: u8 = 0x42;
 
-/// How far a feed is; part of the partition's own row.
+/// A feed's position; part of the partition's meta row.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct FeedHead {
     /// Events to keep; 0: the feed is off.
     #[prost(uint64, tag = "1")]
     pub(crate) keep: u64,
-    /// The first event there is. Invariant: rows are contiguous from `first` to `last`.
+    /// The oldest retained event. Invariant: rows are contiguous from `first` to `last`.
     #[prost(uint64, tag = "2")]
     pub(crate) first: u64,
-    /// The last number given. Invariant: never decreases, also while the feed is off.
+    /// The last allocated number. Invariant: never decreases, even while the feed is off.
     #[prost(uint64, tag = "3")]
     pub(crate) last: u64,
     /// The lease event cursor, once initialised.
@@ -49,20 +49,20 @@ pub(crate) struct EventRow {
     pub(crate) version: Option<String>,
     #[prost(string, tag = "7")]
     pub(crate) reason: String,
-    /// Set where it is about the hub's lease; then there is no instance.
+    /// Set for a lease event, which has no instance.
     #[prost(message, optional, tag = "8")]
     pub(crate) lease: Option<LeaseEvent>,
 }
 
 impl Row for EventRow {}
 
-/// How far a subscription is.
+/// A subscription's delivery progress.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct CursorRow {
-    /// The last event that is settled.
+    /// The last event that no longer awaits delivery.
     #[prost(uint64, tag = "1")]
     pub(crate) upto: u64,
-    /// Events that went before they could be delivered, because the bound was reached.
+    /// Events that the retention limit dropped before delivery.
     #[prost(uint64, tag = "2")]
     pub(crate) missed: u64,
     /// The number of dead letter rows.

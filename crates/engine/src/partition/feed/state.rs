@@ -11,7 +11,7 @@ use crate::partition::state::status::Ending;
 use crate::payload;
 use crate::rows::{Loaded, Range};
 
-/// Events forgotten at once: many at a time, seldom.
+/// Events are trimmed in batches of this size, so that trimming is rare.
 const FORGOTTEN_AT_ONCE: u64 = 64;
 
 impl State<'_> {
@@ -33,7 +33,7 @@ impl State<'_> {
         })
     }
 
-    /// Gives an event its number; nothing where no feed is kept.
+    /// Numbers and appends an event, if the feed is enabled.
     pub(super) fn append(&mut self, event: &EventRow) -> Loaded<()> {
         let Some(head) = self.meta.feed.as_mut().filter(|head| head.is_on()) else { return Ok(()) };
         head.last += 1;

@@ -10,26 +10,26 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Cached, Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// What became of an instance.
+/// An event in the feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LifecycleEvent {
-    /// Its place in the feed, from 1, without gaps.
+    /// Its position in the feed, from 1, without gaps.
     pub number: u64,
     /// The kind of lifecycle event.
     pub what: Lifecycle,
     /// When the event occurred.
     pub at: Timestamp,
-    /// The instance.
+    /// The instance id.
     pub instance: String,
-    /// Its execution.
+    /// The execution id.
     pub execution: String,
     /// Its orchestration's name.
     pub name: String,
-    /// Its version.
+    /// The orchestration's version.
     pub version: Option<String>,
     /// The caller's reason, or the failure message.
     pub reason: String,
-    /// What became of the hub's lease, where it is about that: then it has no instance.
+    /// Set for a lease event, which has no instance.
     pub lease: Option<LeaseEvent>,
 }
 
@@ -38,7 +38,7 @@ pub struct LifecycleEvent {
 pub struct DeadLetter {
     /// The event.
     pub event: LifecycleEvent,
-    /// What the last attempt said.
+    /// The last attempt's error.
     pub why: String,
     /// How many attempts there were.
     pub attempts: u32,
@@ -48,16 +48,16 @@ pub struct DeadLetter {
     pub again: bool,
 }
 
-/// How far a feed is.
+/// A feed's position and subscriptions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FeedStatus {
     /// Events to keep; 0: no feed is kept.
     pub keep: u64,
-    /// The first event there is; beyond `last` where there is none.
+    /// The oldest retained event; above `last` if there is none.
     pub first: u64,
     /// The last event.
     pub last: u64,
-    /// The history of the world that these numbers belong to.
+    /// The lineage that these numbers belong to.
     pub lineage: u64,
     /// The lease event cursor, once initialised.
     pub lease: Option<LeasePlace>,
@@ -65,16 +65,16 @@ pub struct FeedStatus {
     pub subscriptions: Vec<Subscription>,
 }
 
-/// How far a subscription is.
+/// A subscription's delivery progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
-    /// Its name.
+    /// The subscription's name.
     pub name: String,
-    /// The last event that is settled.
+    /// The last event that no longer awaits delivery.
     pub upto: u64,
-    /// Events that were lost to it because the bound was reached.
+    /// Events that the retention limit dropped before delivery.
     pub missed: u64,
-    /// Events that could not be delivered and are kept.
+    /// The number of dead letters.
     pub letters: u64,
 }
 
@@ -109,7 +109,7 @@ pub fn standing(rows: &WorkingSet) -> Result<FeedStatus, Needs> {
     if !head.is_on() {
         return Ok(standing);
     }
-    // All of them: a leader ends those that it does not name again.
+    // List all subscriptions, because a leader deletes any that it omits.
     for (key, bytes) in tx.range(&Range::all(KeyBuilder::room(CURSOR), usize::MAX))? {
         let Some(name) = rows::name_of(&key) else { continue };
         let CursorRow { upto, missed, letters } = decode(&bytes);

@@ -13,7 +13,7 @@ pub use facts::{Fact, FactsPage, facts};
 /// What is missing from a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Breakage {
-    /// The instance waits for a child that is not running and whose result is not on its way.
+    /// The instance waits for a child that is not running and whose result is not in flight.
     LostChild,
     /// A child runs, but the instance has no record of starting it.
     LostParent,
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_is_lost_only_if_its_parent_waits_and_no_message_is_under_way() {
+    fn a_child_is_lost_only_if_its_parent_waits_and_no_message_is_in_flight() {
         let (waits, started) = ((AwaitsChildren, "", ""), (StartedChild, "1", "c"));
         assert_eq!(kinds(&[waits, started]), [Breakage::LostChild]);
         assert_eq!(kinds(&[started]), []);

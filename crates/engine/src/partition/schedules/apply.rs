@@ -16,8 +16,7 @@ use crate::rows::Loaded;
 use crate::time::Timestamp;
 use crate::{limits, mutants};
 
-/// The first edition in which an update undoes nothing that came since it was decided on: another
-/// one, or a tick.
+/// The first edition in which an update cannot undo a concurrent update or tick.
 const UPDATES_CHECKED_SINCE: u32 = 4;
 
 pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
@@ -38,8 +37,8 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     }
     let is_paused = before.paused.is_some();
     let next = command.next.filter(|_| !is_paused).map(|next| behind(next, before.last));
-    // The command's was the first tick to come when it was made: an earlier one may still wait for its run, or that
-    // one have been passed over since.
+    // The command's tick was the next one when it was built. An earlier tick may still be pending, or that one may have
+    // been skipped since.
     let waits = before.next.is_some() && is_later(next, before.next);
     let stays = spec.has_same_ticks(&before.spec) && (is_checked || waits);
     let row = ScheduleRow {
@@ -61,7 +60,7 @@ impl Spec {
         fnv1a64(&self.encode_to_vec())
     }
 
-    /// Whether both say the same of when, whatever they start.
+    /// Whether both have the same timing, whatever they start.
     pub fn has_same_ticks(&self, other: &Self) -> bool {
         (&self.cron, &self.zone, self.every) == (&other.cron, &other.zone, other.every)
             && (self.start_at, self.end_at) == (other.start_at, other.end_at)
@@ -125,7 +124,7 @@ pub(crate) fn fire(state: &mut State, command: &FireSchedule) -> Loaded<Reply> {
     Ok(Reply::Done)
 }
 
-/// The tick and what is run for it have come, and the next one is later than both.
+/// Whether the tick and its run are due, and the next tick is later than both.
 fn is_due(command: &FireSchedule, at: Timestamp) -> bool {
     let run = command.run.as_ref().map(|run| run.tick);
     let is_early = Timestamp::from(command.tick) > at || run.is_some_and(|tick| Timestamp::from(tick) > at);
@@ -137,8 +136,8 @@ fn is_due(command: &FireSchedule, at: Timestamp) -> bool {
     run_is_behind && command.next.is_none_or(|next| is_later(Some(next), Some(latest)))
 }
 
-/// The proposed next tick, unless it has been run meanwhile. Which comes after it is not known
-/// here: see [`super::ScheduleView::is_next_unknown`].
+/// The proposed next tick, unless it has already fired. Its successor is unknown here; see
+/// [`super::ScheduleView::is_next_unknown`].
 fn behind(next: Moment, last: Option<Moment>) -> Moment {
     last.filter(|last| !is_later(Some(next), Some(*last))).map_or(next, |last| just_after(last.into()).into())
 }
@@ -147,8 +146,8 @@ fn is_later(later: Option<Moment>, than: Option<Moment>) -> bool {
     later.map(Timestamp::from) > than.map(Timestamp::from)
 }
 
-/// Sends the start of a run to where its instance lives. There it does not begin before its tick
-/// either, whose clock that partition may have.
+/// Sends a run's start to its instance's partition. The run does not begin before its tick by that partition's clock
+/// either.
 fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<Moment>) -> Loaded<()> {
     let Ok(target) = InstanceId::parse(&run.instance) else { return Ok(()) };
     row.started += 1;
@@ -168,7 +167,7 @@ fn start(state: &mut State, row: &mut ScheduleRow, run: &Run, tick: Option<Momen
     state.send(&target, MessageBody::StartDetached(message))
 }
 
-/// Writes a schedule, or removes it; `before` is the tick that its row by due time has.
+/// Writes or removes a schedule. `before` is its current tick in the due-time index.
 fn store(state: &mut State, name: &str, before: Option<Moment>, row: Option<&ScheduleRow>) -> Loaded<()> {
     let key = rows::schedule(name);
     let next = row.and_then(|row| row.next);

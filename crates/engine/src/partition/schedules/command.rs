@@ -10,7 +10,7 @@ pub struct Spec {
     /// The orchestration's name.
     #[prost(string, tag = "1")]
     pub orchestration: String,
-    /// Its version.
+    /// The orchestration's version.
     #[prost(string, optional, tag = "2")]
     pub version: Option<String>,
     /// JSON text.
@@ -28,16 +28,16 @@ pub struct Spec {
     /// Seconds between ticks; absent where there is a cron expression.
     #[prost(uint64, optional, tag = "7")]
     pub every: Option<u64>,
-    /// No tick before.
+    /// Inclusive lower bound of ticks.
     #[prost(message, optional, tag = "8")]
     pub start_at: Option<Moment>,
-    /// No tick then or later.
+    /// Exclusive upper bound of ticks.
     #[prost(message, optional, tag = "9")]
     pub end_at: Option<Moment>,
-    /// What becomes of ticks that were missed.
+    /// The policy for missed ticks.
     #[prost(enumeration = "CatchUp", tag = "10")]
     pub catch_up: i32,
-    /// What becomes of a tick while the run before goes on.
+    /// The policy for a tick while the previous run is still in progress.
     #[prost(enumeration = "Overlap", tag = "11")]
     pub overlap: i32,
     /// Seconds after which a tick counts as missed.
@@ -49,56 +49,57 @@ pub struct Spec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum CatchUp {
-    /// They are passed over.
+    /// Skip all missed ticks.
     Skip = 0,
-    /// The last of them is run.
+    /// Run only the last missed tick.
     One = 1,
-    /// All of them are run.
+    /// Run every missed tick.
     All = 2,
 }
 
-/// What becomes of a tick while the run before goes on.
+/// The policy for a tick while the previous run is still in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Overlap {
-    /// It is passed over.
+    /// Skip the tick.
     Skip = 0,
-    /// It is run beside it.
+    /// Run concurrently.
     Allow = 1,
-    /// It waits.
+    /// Wait for the previous run.
     Wait = 2,
 }
 
 /// Creates a schedule, or changes what it starts and when.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PutSchedule {
-    /// Its name.
+    /// The schedule's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Set where a repeat of this call must not be a second one.
+    /// If set, deduplicates retries.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// What and when; large, and so apart.
+    /// What to start and when. Boxed because it is large.
     #[prost(message, optional, boxed, tag = "3")]
     pub spec: Option<Box<Spec>>,
     /// Its first tick; absent where there is none.
     #[prost(message, optional, tag = "4")]
     pub next: Option<Moment>,
-    /// Refuse one that exists; otherwise one that does not.
+    /// If set, the schedule must not exist; otherwise it must.
     #[prost(bool, tag = "5")]
     pub create: bool,
-    /// Only if the schedule is still of this generation.
+    /// If set, the schedule must still have this generation.
     #[prost(uint64, optional, tag = "6")]
     pub generation: Option<u64>,
-    /// A digest of `spec`, where `request` is a caller's key. Entries that were logged without one are applied as they were.
+    /// A digest of `spec`, if `request` is an idempotency key. Entries logged without one keep their original
+    /// behaviour.
     #[prost(fixed64, optional, tag = "7")]
     pub fingerprint: Option<u64>,
 }
 
-/// Does something to a schedule.
+/// Pauses, resumes, deletes or triggers a schedule.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ChangeSchedule {
-    /// Its name.
+    /// The schedule's name.
     #[prost(string, tag = "1")]
     pub name: String,
     /// See [`PutSchedule::request`].
@@ -112,35 +113,35 @@ pub struct ChangeSchedule {
 /// What can be done to a schedule.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Change {
-    /// No ticks until it is resumed.
+    /// Stops ticks until the schedule is resumed.
     #[prost(message, tag = "10")]
     Pause(PauseSchedule),
-    /// Ticks again.
+    /// Resumes a paused schedule.
     #[prost(message, tag = "11")]
     Resume(ResumeSchedule),
-    /// Gone; its runs go on.
+    /// Deletes the schedule. Its runs continue.
     #[prost(message, tag = "12")]
     Delete(DeleteSchedule),
-    /// A run beside the ticks.
+    /// Starts an extra run.
     #[prost(message, tag = "13")]
     Trigger(Run),
 }
 
-/// No ticks until it is resumed.
+/// Stops ticks until the schedule is resumed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PauseSchedule {
-    /// Why, for people.
+    /// A reason, for display.
     #[prost(string, tag = "1")]
     pub reason: String,
 }
 
-/// Ticks again.
+/// Resumes a paused schedule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ResumeSchedule {
-    /// The first one.
+    /// The first tick after resuming.
     #[prost(message, optional, tag = "1")]
     pub next: Option<Moment>,
-    /// Of the schedule that `next` was computed from: refused where it has another by now.
+    /// The generation that `next` was computed from. The command is refused if it has changed.
     #[prost(uint64, optional, tag = "2")]
     pub generation: Option<u64>,
 }
@@ -152,7 +153,7 @@ pub struct DeleteSchedule {}
 /// One start of an instance.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Run {
-    /// The tick it is for; for a trigger, when it was asked for.
+    /// The run's tick, or the request time of a trigger.
     #[prost(message, required, tag = "1")]
     pub tick: Moment,
     /// The instance's id, made of the schedule's name and the tick.
@@ -163,22 +164,22 @@ pub struct Run {
     pub execution: String,
 }
 
-/// The leader: a tick's time has come.
+/// Leader: fires a due tick.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FireSchedule {
     /// The schedule.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// [`super::ScheduleView::generation`]: of another one nothing is known here.
+    /// Must equal [`super::ScheduleView::generation`].
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// The tick that is due, as the row says.
+    /// The due tick, as stored in the row.
     #[prost(message, required, tag = "3")]
     pub tick: Moment,
-    /// What is started: this tick, or a later one that is due too.
+    /// The run to start, for this tick or a later one that is also due.
     #[prost(message, optional, tag = "4")]
     pub run: Option<Run>,
-    /// Ticks that are passed over.
+    /// The number of ticks skipped.
     #[prost(uint32, tag = "5")]
     pub skipped: u32,
     /// The next tick; absent where there is none.

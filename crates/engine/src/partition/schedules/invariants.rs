@@ -10,8 +10,7 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Key, KeyBuilder, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// What is wrong with the schedules, if anything: one is not found by its next tick, another is, a
-/// next tick is not later than the last, or there are more or fewer than are counted.
+/// Reports a missing or extra due-time index entry, a next tick that is not after the last, or a wrong schedule count.
 pub(crate) fn schedules_are_two_rows(rows: &WorkingSet) -> Option<String> {
     let mut expected: BTreeSet<Key> = BTreeSet::new();
     let mut count = 0;
@@ -32,7 +31,7 @@ pub(crate) fn schedules_are_two_rows(rows: &WorkingSet) -> Option<String> {
     (found != expected).then(|| format!("schedules are due at {expected:?} and found at {found:?}"))
 }
 
-/// The schedule whose last tick was run before its time, by the time of the entries, if any.
+/// A schedule whose last tick fired early by log time, if any.
 pub(crate) fn ticks_never_early(rows: &WorkingSet) -> Option<String> {
     schedules(rows).find_map(|(key, row)| {
         let (last, fired) = (row.last.map(Timestamp::from), row.fired.map(Timestamp::from));

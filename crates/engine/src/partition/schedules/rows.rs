@@ -39,14 +39,14 @@ pub(crate) struct ScheduleRow {
     pub(crate) fired: Option<Moment>,
     #[prost(message, optional, tag = "12")]
     pub(crate) behind_at: Option<Moment>,
-    /// The entry's time when a run was last started by hand.
+    /// Log time of the last manual trigger.
     #[prost(message, optional, tag = "13")]
     pub(crate) triggered: Option<Moment>,
 }
 
 impl Row for ScheduleRow {}
 
-/// Finds a schedule by its next tick.
+/// Indexes a schedule by its next tick.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct DueRow {
     #[prost(string, tag = "1")]

@@ -13,14 +13,14 @@ use crate::partition::state::payloads::put_in_place;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// A schedule as it stands.
+/// A schedule's current state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScheduleView {
-    /// Its name.
+    /// The schedule's name.
     pub name: String,
-    /// What and when.
+    /// What to start, and when.
     pub spec: Spec,
-    /// Another one after each change that is no tick.
+    /// Changes with every modification other than a tick.
     pub generation: u64,
     /// Why it is paused; `None`: it is not.
     pub paused: Option<String>,
@@ -28,26 +28,26 @@ pub struct ScheduleView {
     pub next: Option<Timestamp>,
     /// The last tick that was run.
     pub last: Option<Timestamp>,
-    /// When that was run, by the log's time.
+    /// Log time when the last tick fired.
     pub fired: Option<Timestamp>,
-    /// When a run was last started by hand, by the log's time.
+    /// Log time of the last manual trigger.
     pub triggered: Option<Timestamp>,
-    /// When it last began to make up for ticks: those until then were missed, later ones come while runs go on.
+    /// When the last catch-up began. Ticks until then were missed; later ones fall due while runs are in progress.
     pub behind_at: Option<Timestamp>,
     /// The last instance that was started; empty where there was none.
     pub last_instance: String,
     /// Runs so far.
     pub started: u64,
-    /// Ticks passed over so far.
+    /// Ticks skipped so far.
     pub skipped: u64,
     /// When it was created.
     pub created: Timestamp,
     /// When it was last changed, other than by ticks.
     pub updated: Timestamp,
-    /// The time in its log when it was read, where its partition was asked for it by name.
+    /// Log time of the read. Set only by a lookup by name.
     pub as_of: Option<Timestamp>,
-    /// The messages that the partition of `last_instance` has not acknowledged: its start is one of them, or has
-    /// arrived. Only by name, too.
+    /// The messages that the partition of `last_instance` has not acknowledged. Its start is among them or has arrived.
+    /// Set only by a lookup by name.
     pub unacknowledged: ops::Range<u64>,
 }
 
@@ -86,7 +86,7 @@ pub fn schedule(rows: &WorkingSet, name: &str) -> Result<Option<ScheduleView>, N
     Ok(Some(ScheduleView { unacknowledged, ..shown(&tx, name, row)? }))
 }
 
-/// The numbers of the messages that wait for the partition of a run.
+/// The sequence numbers of unacknowledged messages to a run's partition.
 fn unacknowledged(tx: &Transaction, run: &str) -> Loaded<ops::Range<u64>> {
     let Ok(id) = InstanceId::parse(run) else { return Ok(0..0) };
     let to = id.partition(tx.get::<MetaRow>(&keys::meta())?.unwrap_or_default().partitions);

@@ -22,7 +22,7 @@ const INLINE_INPUT_BYTES: usize = 512;
 /// results are discarded.
 pub(crate) const DETACHED: u64 = 0;
 
-/// Who waits for an activity's outcome.
+/// The recipient of an activity's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Listener {
     Execution,

@@ -14,17 +14,17 @@ use crate::rows::{Loaded, Range, Row, decode};
 /// The stored row.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ChildRow {
-    /// The child instance; empty where its id was no id, so that no child exists.
+    /// The child's instance id; empty if the id was invalid, so that no child exists.
     #[prost(string, tag = "1")]
     pub(crate) child: String,
-    /// What the child was told about us.
+    /// The parent link that was sent to the child.
     #[prost(message, required, tag = "2")]
     pub(crate) parent: Parent,
     #[prost(enumeration = "ChildStatus", tag = "3")]
     pub(crate) standing: i32,
 }
 
-/// How a child stands, as far as its parent knows. Numbers are the row format's and never reused.
+/// A child's status as known to its parent. Numbers are part of the row format and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum ChildStatus {
@@ -43,7 +43,7 @@ impl State<'_> {
         instance.row.open_children += u32::from(row.standing() == ChildStatus::Open);
     }
 
-    /// All children of the execution, in the order in which they were asked for.
+    /// All children of the execution, in scheduling order.
     pub(crate) fn children(&self, instance: &Instance) -> Loaded<Vec<(TaskKey, ChildRow)>> {
         let count = usize::try_from(instance.row.children).unwrap_or(usize::MAX);
         let room = keys::of(keys::CHILD, instance.row.number);
@@ -51,7 +51,7 @@ impl State<'_> {
         Ok(rows.iter().filter_map(|(key, bytes)| Some((keys::task_of(key)?, decode(bytes)))).collect())
     }
 
-    /// Puts a child of an execution that is over among the earlier ones.
+    /// Stores a child of an ended execution under the instance's family.
     pub(crate) fn keep_child(&mut self, family: u64, task: TaskKey, row: &ChildRow) {
         if row.standing() != ChildStatus::Removed {
             self.tx.insert(keys::earlier_child(family, task), row);
@@ -65,7 +65,7 @@ impl State<'_> {
         let present = keys::child(instance.row.number, task);
         let earlier = keys::earlier_child(instance.row.family, task);
         self.tx.want([present.clone(), earlier.clone()])?;
-        // Another life of the child has another parent, or another execution of it.
+        // Another incarnation of the child has a different parent or parent execution.
         let is_meant = |row: &ChildRow| row.parent == *parent;
         if let Some(row) = self.tx.get(&present)?.filter(is_meant) {
             self.tx.put(present, &ChildRow { standing: ChildStatus::Removed.into(), ..row })?;
@@ -76,7 +76,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Marks the child as ended. False where it was already, or never was ours.
+    /// Marks the child as ended. Returns `false` if it had already ended or is not this instance's child.
     pub(crate) fn close_child(&mut self, instance: &mut Instance, task: TaskKey) -> Loaded<bool> {
         let key = keys::child(instance.row.number, task);
         let known: Option<ChildRow> = self.tx.get(&key)?;

@@ -9,7 +9,7 @@ use crate::partition::command::{Message, Moment};
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
-/// Where one sender's messages stand.
+/// The receive cursor for one sender.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct ReceivedRow {
     /// The sender's lineage at its first message.
@@ -27,7 +27,7 @@ impl Row for ReceivedRow {}
 pub(crate) struct OrphanRow {
     #[prost(message, required, tag = "1")]
     pub(crate) message: Message,
-    /// Our lineage, as the sender believed.
+    /// The receiver's lineage, as known to the sender.
     #[prost(uint64, tag = "2")]
     pub(crate) to_lineage: u64,
     #[prost(message, required, tag = "3")]
@@ -48,8 +48,8 @@ impl State<'_> {
         self.tx.put(keys::received(from), row)
     }
 
-    /// Takes what this partition sent itself along into its new lineage: sender's and receiver's
-    /// state are one, so nothing between them can be unknown.
+    /// Moves the partition's channel to itself to the new lineage. Sender and receiver share their state, so no
+    /// message's outcome can be unknown.
     pub(crate) fn follow_own_lineage(&mut self) -> Loaded<()> {
         self.set_channel_lineage(self.meta.id(), self.meta.lineage)
     }

@@ -21,7 +21,7 @@ use crate::wire;
 
 /// Field 3, length-delimited: an event that workers are sent.
 pub(crate) const VISIBLE_TAG: u8 = 0x1a;
-/// Field 15, length-delimited: an event for people only.
+/// Field 15, length-delimited: a display-only event.
 pub(crate) const HIDDEN_TAG: u8 = 0x7a;
 
 /// Where the history ends.
@@ -37,10 +37,10 @@ pub(crate) struct HistoryHead {
     /// Bytes of the last chunk.
     #[prost(uint32, tag = "4")]
     tail_bytes: u32,
-    /// Some events are for people only.
+    /// Some events are display-only.
     #[prost(bool, tag = "5")]
     hidden: bool,
-    /// Events that name large payloads, which are stored out of line.
+    /// Events that reference out-of-line payloads.
     #[prost(uint32, tag = "6")]
     naming: u32,
 }
@@ -78,7 +78,7 @@ impl HistoryHead {
 /// Who an event is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Audience {
-    /// Workers and people.
+    /// Sent to workers and displayed.
     All,
     /// For display only; not sent to workers.
     People,
@@ -129,7 +129,7 @@ impl Addition {
 }
 
 impl Instance {
-    /// The key of its whole history, where that is less than a full chunk.
+    /// The key of the history's only chunk, if that chunk is not full.
     pub(crate) fn short_history(&self) -> Option<Key> {
         let head = self.row.history?;
         let is_short = head.chunks == 1 && (head.tail_bytes as usize) < limits::CHUNK_BYTES;
@@ -179,7 +179,7 @@ impl State<'_> {
     }
 }
 
-/// The events of a chunk, in order; an error text where the bytes are no chunk.
+/// The events of a chunk, in order, or an error message if it is malformed.
 pub(crate) fn read_chunk(chunk: &Bytes) -> Result<Vec<(Audience, Bytes)>, String> {
     let mut rest = chunk.clone();
     let mut events = Vec::new();
@@ -197,7 +197,7 @@ pub(crate) fn read_chunk(chunk: &Bytes) -> Result<Vec<(Audience, Bytes)>, String
     Ok(events)
 }
 
-/// A chunk without what is for people only.
+/// A chunk without its display-only events.
 fn visible_part(chunk: &Bytes) -> Bytes {
     let events = read_chunk(chunk).expect("a history chunk is read once when it is loaded");
     let mut visible = Vec::with_capacity(chunk.len());
@@ -209,8 +209,8 @@ fn visible_part(chunk: &Bytes) -> Bytes {
     Bytes::from(visible)
 }
 
-/// The history as workers are sent it, and how many bytes that is. Where it is more than
-/// `bytes_max`, nobody is sent it in one message, and its large payloads are not looked up.
+/// The history as sent to workers, and its size. Above `bytes_max` it is never sent in one message, and its large
+/// payloads are not loaded.
 pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loaded<(Vec<Bytes>, usize)> {
     let head = row.history.unwrap_or_default();
     let chunks = (0..head.chunks).map(|chunk| keys::history(row.number, chunk));
@@ -238,7 +238,7 @@ pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loa
     Ok((past, bytes))
 }
 
-/// A chunk with its large payloads in their places: the other events are copied.
+/// A chunk with its payload references resolved. Other events are copied unchanged.
 fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
     let mut full = Vec::with_capacity(whole_bytes(chunk));
     for (audience, event) in read_chunk(chunk).expect("a history chunk is read once when it is loaded") {
@@ -247,7 +247,7 @@ fn chunk_in_full(tx: &Transaction, chunk: &Bytes) -> Loaded<Bytes> {
     Ok(Bytes::from(full))
 }
 
-/// Asks for all large payloads that these name at once, so that they are not missed one by one.
+/// Requests all referenced payloads at once, to avoid one miss each.
 fn want_named(tx: &Transaction, stored: &[Bytes]) -> Loaded<()> {
     let named: BTreeSet<_> =
         stored.iter().flat_map(|it| crate::payload::references(it)).map(|it| it.hash).collect();
@@ -266,7 +266,7 @@ pub(crate) fn events_in_full(tx: &Transaction, events: Vec<Bytes>) -> Loaded<Vec
     events.into_iter().map(|event| event_in_full(tx, event)).collect()
 }
 
-/// An encoded event with its large payloads in their places.
+/// An encoded event with its payload references resolved.
 fn event_in_full(tx: &Transaction, event: Bytes) -> Loaded<Bytes> {
     if !has_reference(&event) {
         return Ok(event);

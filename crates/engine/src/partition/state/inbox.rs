@@ -18,7 +18,7 @@ use crate::wire;
 /// Initial size of the buffer in which an item is encoded.
 const ITEM_CAPACITY: usize = 256;
 
-/// One event that waits.
+/// A queued event.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct InboxItem {
     /// The execution it is meant for; 0: whichever is current.
@@ -36,11 +36,11 @@ pub(crate) enum Addressee {
     Instance,
     /// The present one only.
     Execution,
-    /// None: a turn is due, and it brings no event.
+    /// No execution. The item only triggers a turn without events.
     Nobody,
 }
 
-/// The number of no execution.
+/// A number that matches no execution.
 pub(crate) const NO_EXECUTION: u64 = u64::MAX;
 
 impl Addressee {
@@ -94,13 +94,13 @@ impl InboxItem {
         self.execution == 0 || self.execution == execution
     }
 
-    /// Whether later ones may be in the same turn. Where a turn is due that brings no event none are: after a rewind
-    /// a worker knows by that that it runs the last turn again.
+    /// Whether later items may join this item's turn. They may not join a turn without events, which is how a worker
+    /// recognises that it is rerunning the last turn after a rewind.
     pub(crate) fn goes_with_others(&self) -> Look {
         if self.execution == NO_EXECUTION { Look::Enough } else { Look::Further }
     }
 
-    /// Whether all items of a stored chunk are of this kind.
+    /// Validates all items of a stored chunk.
     pub(crate) fn check(chunk: &QueueChunk) -> Result<(), String> {
         let bad = chunk.items.iter().find_map(|item| Self::decode(item.clone()).err());
         bad.map_or(Ok(()), |error| Err(error.to_string()))
@@ -114,7 +114,7 @@ impl Instance {
 }
 
 impl State<'_> {
-    /// Puts an event last.
+    /// Appends an event.
     pub(crate) fn push_inbox(
         &mut self,
         instance: &mut Instance,
@@ -138,7 +138,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Puts events first, in order, before all that waits.
+    /// Prepends events, preserving their order.
     pub(crate) fn push_inbox_front(
         &mut self,
         instance: &mut Instance,
@@ -154,8 +154,8 @@ impl State<'_> {
         Ok(())
     }
 
-    /// How many of the first `delivered` items a worker has passed who has taken so many `events`: it was not shown
-    /// those that are meant for another execution, or for none.
+    /// How many of the first `delivered` items correspond to `events` consumed events. The worker never saw items
+    /// addressed to another execution or to none.
     pub(crate) fn inbox_items_of(&self, instance: &Instance, mut events: u32, delivered: u32) -> Loaded<u32> {
         let mut items = 0;
         instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
@@ -170,12 +170,12 @@ impl State<'_> {
         Ok(items)
     }
 
-    /// The external events that wait, in order, within as many bytes of the inbox as a rewind may read.
+    /// The queued external events, in order, within the byte limit of a rewind.
     pub(crate) fn unread_events(&self, instance: &Instance) -> Loaded<Vec<HistoryEvent>> {
         let (mut events, mut bytes) = (Vec::new(), 0);
         instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
             bytes += item.len() as u64;
-            // Outcomes, of which a fan-out leaves many, are meant for one execution and need not be decoded.
+            // Task results, numerous after a fan-out, are addressed to one execution and need no decoding.
             let item = Some(InboxItem::read(item)).filter(|item| item.execution == 0);
             let event = item.and_then(|item| HistoryEvent::decode(item.event).ok());
             events.extend(event.filter(|event| matches!(event.kind, Some(EventKind::EventRaised(_)))));
@@ -184,7 +184,7 @@ impl State<'_> {
         Ok(events)
     }
 
-    /// Takes the first `count` events out and gives back those meant for the present execution.
+    /// Dequeues the first `count` events and returns those addressed to the current execution.
     pub(crate) fn take_inbox(&mut self, instance: &mut Instance, count: u32) -> Loaded<Vec<Bytes>> {
         let Some(mut head) = instance.row.inbox else { return Ok(Vec::new()) };
         let taken = self.take_front(&instance.inbox_queue(), &mut head, count)?;

@@ -26,13 +26,13 @@ pub(crate) struct InstanceRow {
     pub(crate) name: Text,
     #[prost(string, optional, tag = "2")]
     pub(crate) version: Option<Text>,
-    /// 32 hex digits; another after each continue-as-new.
+    /// 32 hex digits. Changes with each continue-as-new.
     #[prost(string, tag = "3")]
     pub(crate) execution: Text,
-    /// Names the rows of this execution. Invariant: never used before.
+    /// Keys this execution's rows. Invariant: never reused.
     #[prost(uint64, tag = "4")]
     pub(crate) number: u64,
-    /// Names the rows that outlive an execution: inbox and texts. Invariant: never used before.
+    /// The incarnation. Keys the inbox and payloads, which outlive an execution. Invariant: never reused.
     #[prost(uint64, tag = "5")]
     pub(crate) life: u64,
     #[prost(message, optional, tag = "6")]
@@ -55,7 +55,7 @@ pub(crate) struct InstanceRow {
     /// The time of the last turn. Invariant: never decreases, across executions too.
     #[prost(message, optional, tag = "14")]
     pub(crate) started_at: Option<Moment>,
-    /// Tells a repeat of the last accepted answer from a stale one.
+    /// Distinguishes a duplicate of the last accepted result from a stale one.
     #[prost(message, optional, tag = "15")]
     pub(crate) answered: Option<AnsweredTurn>,
     #[prost(message, optional, tag = "16")]
@@ -71,7 +71,7 @@ pub(crate) struct InstanceRow {
     /// Children of this execution, open or not.
     #[prost(uint32, tag = "21")]
     pub(crate) children: u32,
-    /// Which texts exist: bit n for `Value` n.
+    /// Which payloads exist: bit n for `Value` n.
     #[prost(uint32, tag = "22")]
     pub(crate) values: u32,
     /// The entry that began this execution.
@@ -79,22 +79,22 @@ pub(crate) struct InstanceRow {
     pub(crate) begun_term: u64,
     #[prost(uint64, tag = "24")]
     pub(crate) begun_index: u64,
-    /// The timer of a scheduled start, while it is ahead.
+    /// Whether the timer of a scheduled start is pending.
     #[prost(bool, tag = "25")]
     pub(crate) start_timer: bool,
-    /// The first execution, where others have followed it: a start that is sent again names it.
+    /// The first execution id, if others have followed. A retried start carries it.
     #[prost(string, optional, tag = "26")]
     pub(super) first_execution: Option<Text>,
-    /// Names the children of the executions before this one; 0: there were none. Never changes then.
+    /// Keys the children of earlier executions; 0 if there were none. Never changes once set.
     #[prost(uint64, tag = "27")]
     pub(crate) family: u64,
-    /// It has ended, and a termination has passed through it. Ids that are used again can make it its own descendant.
+    /// A termination has passed through this ended instance. Id reuse can make an instance its own descendant.
     #[prost(bool, tag = "32")]
     pub(crate) passed_on: bool,
-    /// Calls of entities without an answer.
+    /// Entity calls awaiting a reply.
     #[prost(uint32, tag = "30")]
     pub(crate) open_calls: u32,
-    /// The critical section the execution is in, or wants to be in.
+    /// The critical section that the execution holds or has requested.
     #[prost(message, optional, boxed, tag = "31")]
     pub(crate) section: Option<Box<OpenSection>>,
     /// Task ids of the activities that an imported instance schedules when it is resumed.
@@ -110,13 +110,13 @@ pub(crate) struct OpenSection {
     /// The orchestration's own name for it.
     #[prost(string, tag = "1")]
     pub(crate) id: String,
-    /// What is not given back yet, in order.
+    /// The entities not yet released, in order.
     #[prost(string, repeated, tag = "2")]
     pub(crate) entities: Vec<String>,
-    /// All of them are held.
+    /// All locks are held.
     #[prost(bool, tag = "3")]
     pub(crate) granted: bool,
-    /// The way on which its request began; a cancellation takes the same.
+    /// The initial route of its request. A cancellation takes the same route.
     #[prost(int32, tag = "4")]
     pub(crate) way: i32,
 }
@@ -128,7 +128,7 @@ impl OpenSection {
     }
 }
 
-/// The token of the last accepted answer.
+/// The token of the last accepted result.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(prost_path = "crate::text::codec")]
 pub(crate) struct AnsweredTurn {
@@ -161,7 +161,7 @@ impl AnsweredTurn {
     }
 }
 
-/// What a new instance is made of.
+/// The parameters of a new instance.
 #[derive(Debug, Clone)]
 pub(crate) struct Birth {
     pub(crate) name: Text,
@@ -178,7 +178,7 @@ pub(crate) struct Birth {
 pub(crate) struct Instance {
     pub(crate) id: InstanceId,
     pub(crate) row: Cached<InstanceRow>,
-    /// The status the counts hold it under; `None` for one that is not stored yet.
+    /// The status under which it is counted; `None` until it is stored.
     counted: Option<Counted>,
 }
 
@@ -209,7 +209,7 @@ impl Instance {
         self.row.status.as_mut().expect("an instance row without a status is refused when loaded")
     }
 
-    /// Whether this execution or an earlier one has started any, ended or not.
+    /// Whether this execution or an earlier one has started children, ended or not.
     pub(crate) fn has_children(&self) -> bool {
         self.row.children > 0 || self.row.family != 0
     }
@@ -223,7 +223,7 @@ impl Instance {
         self.row.first_execution.as_deref().unwrap_or(self.row.execution.as_str())
     }
 
-    /// A turn can be handed out now.
+    /// Whether a turn is ready for dispatch.
     pub(crate) fn has_turn(&self) -> bool {
         self.status().is_runnable() && self.row.inbox.as_ref().is_some_and(|inbox| inbox.length() > 0)
     }
@@ -267,13 +267,12 @@ impl Instance {
 }
 
 impl State<'_> {
-    /// Loads an instance; `None` where there is none of this id.
+    /// Loads an instance, if it exists.
     pub(crate) fn instance(&self, id: &InstanceId) -> Loaded<Option<Instance>> {
         Ok(self.tx.kept(&keys::instance(id))?.map(|row| Instance::from_row(id.clone(), row)))
     }
 
-    /// As [`Self::instance`], for an id that came in a command or message: no such instance where
-    /// the text is no id.
+    /// Like [`Self::instance`], for an id from a command or message. An invalid id yields `None`.
     pub(crate) fn instance_named(&self, text: &str) -> Loaded<Option<Instance>> {
         InstanceId::parse(text).map_or(Ok(None), |id| self.instance(&id))
     }
@@ -320,7 +319,7 @@ impl State<'_> {
         row.begun_index = self.id.index;
     }
 
-    /// What the children of the instance's earlier executions are found by; from now on there are some.
+    /// The number that keys the children of earlier executions, allocated on first use.
     pub(crate) fn family(&mut self, instance: &mut Instance) -> u64 {
         if instance.row.family == 0 {
             instance.row.family = self.meta.take_number();
@@ -328,14 +327,14 @@ impl State<'_> {
         instance.row.family
     }
 
-    /// Gives the instance's inbox and texts a new name: those of the old one are being swept.
+    /// Starts a new incarnation for the inbox and payloads, while the old one's rows are swept.
     pub(crate) fn begin_life(&mut self, instance: &mut Instance) {
         instance.row.life = self.meta.take_number();
         instance.row.inbox = None;
         instance.row.values = 0;
     }
 
-    /// Writes the instance back and keeps the counts.
+    /// Writes the instance back and updates the counts.
     pub(crate) fn store(&mut self, instance: &mut Instance) -> Loaded<()> {
         instance.row.updated = Some(self.at.into());
         let counted = Some(Counted::of(instance.status()));

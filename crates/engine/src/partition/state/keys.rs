@@ -45,7 +45,7 @@ pub(crate) const PAYLOAD: u8 = 0x50;
 pub(crate) const PAYLOAD_PART: u8 = 0x51;
 pub(crate) const PAYLOAD_IDLE: u8 = 0x52;
 
-/// Which entry made a task, and which of that entry's tasks of the kind it is.
+/// Identifies a task by the entry that created it and its ordinal among that entry's tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskKey {
     pub(crate) by: LogId,
@@ -57,8 +57,7 @@ impl TaskKey {
         builder.number(self.by.term).number(self.by.index).small(self.ordinal)
     }
 
-    /// An execution id that every replica computes alike: 32 hex digits from what it comes out of
-    /// and the entry that makes it.
+    /// A deterministic execution id: 32 hex digits derived from `from` and the creating entry.
     pub(crate) fn execution(self, from: &str) -> String {
         let origin = fnv1a64(from.as_bytes());
         let seed = [self.by.term, self.by.index, u64::from(self.ordinal)];
@@ -77,7 +76,7 @@ pub(crate) fn instance(id: &InstanceId) -> Key {
     KeyBuilder::room(INSTANCE).text(id.as_str()).key()
 }
 
-/// One of an instance's texts; which one is [`super::values::Value`]'s number.
+/// An instance's payload. `which` is the number of a [`super::values::Value`].
 pub(crate) fn value(life: u64, which: u8) -> Key {
     KeyBuilder::room(VALUE).number(life).byte(which).key()
 }
@@ -111,7 +110,7 @@ pub(crate) fn child(execution: u64, task: TaskKey) -> Key {
     task.on(KeyBuilder::room(CHILD).number(execution)).key()
 }
 
-/// A child of an execution that went on as new; `family` is [`super::instances::InstanceRow`]'s.
+/// A child of an execution that continued as new. `family` is from [`super::instances::InstanceRow`].
 pub(crate) fn earlier_child(family: u64, task: TaskKey) -> Key {
     task.on(KeyBuilder::room(EARLIER_CHILD).number(family)).key()
 }
@@ -124,7 +123,7 @@ pub(crate) fn timer(execution: u64, task: TaskKey) -> Key {
     task.on(KeyBuilder::room(TIMER).number(execution)).key()
 }
 
-/// Everything of one table that belongs to an execution or a life.
+/// The key prefix of an execution's or incarnation's rows in one table.
 pub(crate) fn of(room: u8, number: u64) -> KeyBuilder {
     KeyBuilder::room(room).number(number)
 }
@@ -165,7 +164,7 @@ pub(crate) fn finished(at: Timestamp, id: &InstanceId) -> Key {
     KeyBuilder::room(FINISHED).time(at).text(id.as_str()).key()
 }
 
-/// On which list an instance is; which one is [`super::listed::Listed`]'s number.
+/// A status index entry. `list` is the number of a [`super::listed::Listed`].
 pub(crate) fn listed(list: u8, id: &InstanceId) -> Key {
     KeyBuilder::room(LISTED).byte(list).text(id.as_str()).key()
 }
@@ -178,12 +177,12 @@ pub(crate) fn entity_state(number: u64) -> Key {
     KeyBuilder::room(ENTITY_STATE).number(number).key()
 }
 
-/// An operation that waits for its time.
+/// A scheduled entity operation.
 pub(crate) fn scheduled(due: Timestamp, task: TaskKey) -> Key {
     task.on(KeyBuilder::room(SCHEDULED).time(due)).key()
 }
 
-/// A critical section that waits for the lock of an entity, named by the number of the entity's life.
+/// A critical section's pending lock request. `number` is the entity's incarnation.
 pub(crate) fn lock_request(number: u64, section: &Section) -> Key {
     let key = KeyBuilder::room(LOCK_REQUEST).number(number).bounded_text(&section.instance);
     key.bounded_text(&section.execution).text(&section.id).key()
@@ -193,7 +192,7 @@ pub(crate) fn locked(id: &EntityId) -> Key {
     KeyBuilder::room(LOCKED).text(id.as_str()).key()
 }
 
-/// A large payload, by its content.
+/// A large payload, by content hash.
 pub(crate) fn payload(hash: PayloadHash) -> Key {
     KeyBuilder::room(PAYLOAD).bytes(&hash.0).key()
 }
@@ -206,8 +205,8 @@ pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
     KeyBuilder::room(PAYLOAD_IDLE).time(until).bytes(&hash.0).key()
 }
 
-/// Whether a row of this key may name large payloads: not those themselves, the partition's own
-/// row, or the feed's, where the end of a name and the tag behind it could pass for one.
+/// Whether this row may hold payload references. Excludes payloads themselves, the meta row, and feed rows, where the
+/// end of a name plus the next tag could look like one.
 pub(crate) fn holds_references(key: &Key) -> bool {
     !matches!(
         key.room(),

@@ -9,13 +9,13 @@ use crate::partition::state::status::StatusName;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
-/// The stored row; its key is all that it says.
+/// The stored row; all its data is in the key.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct ListedRow {}
 
 impl Row for ListedRow {}
 
-/// Which list an instance is on. Numbers are the format's.
+/// A list in the status index. Numbers are part of the row format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Listed {
     Open,
@@ -24,7 +24,7 @@ pub(crate) enum Listed {
 }
 
 impl Listed {
-    /// The list of a status; `None`: those that completed are on none.
+    /// The list for a status; `None` for completed instances.
     pub(crate) fn of(status: StatusName) -> Option<Self> {
         match status {
             StatusName::Pending | StatusName::Running | StatusName::Suspended => Some(Self::Open),
@@ -44,7 +44,7 @@ impl Listed {
 }
 
 impl State<'_> {
-    /// Asks for the row that goes when an open instance ends.
+    /// Requests the index row that is deleted when an open instance ends.
     pub(crate) fn want_listed(&self, instance: &Instance) -> Loaded<()> {
         self.tx.want([keys::listed(Listed::Open.number(), &instance.id)])
     }

@@ -14,7 +14,7 @@ pub(crate) const FENCE_LINEAGE_SHIFT: u32 = 40;
 /// The partition's owner, applied position, counters and state digest.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MetaRow {
-    /// Which partition this is, as its `RaiseEpoch` said.
+    /// The partition's number, from its `RaiseEpoch`.
     #[prost(uint32, tag = "1")]
     pub(crate) partition: u32,
     /// How many partitions the hub has; 0 until the first `RaiseEpoch`.
@@ -36,7 +36,7 @@ pub(crate) struct MetaRow {
     /// Invariant: the wrapping sum of `row_digest` over all other rows.
     #[prost(uint64, tag = "9")]
     pub(crate) digest: u64,
-    /// Numbers executions and lives. Invariant: higher than any in a key.
+    /// Allocates execution and incarnation numbers. Invariant: no key holds a higher one.
     #[prost(uint64, tag = "10")]
     numbers: u64,
     #[prost(message, optional, tag = "11")]
@@ -44,19 +44,19 @@ pub(crate) struct MetaRow {
     /// No remembered request is older.
     #[prost(message, optional, tag = "12")]
     pub(crate) requests_since: Option<Moment>,
-    /// Parked messages, ever.
+    /// Total messages ever parked.
     #[prost(uint64, tag = "13")]
     pub(crate) orphans: u64,
     /// Large payloads that are stored out of line.
     #[prost(uint64, tag = "19")]
     pub(crate) payloads: u64,
-    /// How far the feed is; absent where none was ever kept.
+    /// The feed's position; absent if it was never enabled.
     #[prost(message, optional, tag = "20")]
     pub(crate) feed: Option<FeedHead>,
     /// Invariant: the number of schedules.
     #[prost(uint64, tag = "25")]
     pub(crate) schedules: u64,
-    /// The owning app; empty: every app's workers are given work.
+    /// The owner app. If empty, workers of any app receive work.
     #[prost(string, tag = "26")]
     pub(crate) app: String,
     /// Invariant: the number of entities that no worker can run.
@@ -70,7 +70,7 @@ pub(crate) struct MetaRow {
     pub(crate) purges: u64,
 }
 
-/// How many instances there are of each status, as shown.
+/// Instance counts by displayed status.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct CountsRow {
     #[prost(uint64, tag = "1")]
@@ -104,7 +104,7 @@ impl CountsRow {
 }
 
 impl MetaRow {
-    /// A number no execution and no life had before.
+    /// Allocates an unused execution or incarnation number.
     pub(super) fn take_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
@@ -115,7 +115,7 @@ impl MetaRow {
         (self.lineage << FENCE_LINEAGE_SHIFT) | self.take_number()
     }
 
-    /// The highest number given.
+    /// The highest allocated number.
     pub(crate) fn numbers_given(&self) -> u64 {
         self.numbers
     }

@@ -34,7 +34,7 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Cached, Changes, Loaded, Transaction, Value, WorkingSet};
 use crate::time::Timestamp;
 
-/// One entry at work.
+/// The context of the entry being applied.
 #[derive(Debug)]
 pub(crate) struct State<'a> {
     pub(crate) tx: Transaction<'a>,
@@ -46,7 +46,7 @@ pub(crate) struct State<'a> {
     effects: Effects,
     sends: BTreeMap<PartitionId, u64>,
     ordinal: u32,
-    /// The feed has a new event of this entry.
+    /// This entry has appended a feed event.
     pub(crate) has_told: bool,
 }
 
@@ -68,8 +68,8 @@ impl<'a> State<'a> {
         })
     }
 
-    /// Does the same with many items, in order. Where one misses a row, each of the rest is tried as if it were alone in
-    /// the entry, only to ask for their rows too: else the entry would begin again for each row of each item.
+    /// Processes items in order. After a miss, each remaining item is tried in isolation just to collect its missing
+    /// rows. Otherwise the entry would restart for every row of every item.
     pub(crate) fn each<T>(
         &mut self,
         items: impl IntoIterator<Item = T>,
@@ -89,7 +89,7 @@ impl<'a> State<'a> {
         self.effects.push(effect);
     }
 
-    /// The status of an instance is another one than before this entry.
+    /// Reports that this entry changed an instance's status.
     pub(crate) fn changed(&mut self, instance: &instances::Instance) {
         let status = Some(instance.status().shown());
         self.effect(Effect::InstanceChanged { instance: instance.id.clone(), status });
@@ -99,14 +99,14 @@ impl<'a> State<'a> {
         self.sends.insert(to, upto);
     }
 
-    /// The name of the next task this entry makes.
+    /// Allocates the key of this entry's next task.
     pub(crate) fn next_task(&mut self) -> TaskKey {
         let task = TaskKey { by: self.id, ordinal: self.ordinal };
         self.ordinal += 1;
         task
     }
 
-    /// Closes the entry: position and time go into the partition's own row.
+    /// Finishes the entry, recording its position and time in the meta row.
     pub(crate) fn finish(mut self) -> (Outcome, Effects) {
         for (to, upto) in std::mem::take(&mut self.sends) {
             self.effects.push(Effect::Send { to, upto });
@@ -127,7 +127,7 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    /// Makes it the state; the digest goes into the partition's own row.
+    /// Applies the changes, and stores the state digest in the meta row.
     pub(crate) fn commit(self, rows: &mut WorkingSet) {
         let Self { changes, mut meta } = self;
         changes.commit(rows, |moved| {

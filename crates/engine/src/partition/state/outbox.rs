@@ -14,10 +14,10 @@ use crate::rows::{Loaded, Row};
 
 impl Row for Message {}
 
-/// Where the numbers of one receiver stand.
+/// The send cursor for one receiver.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct OutboxCursor {
-    /// The last number given. Invariant: rows are contiguous from `acknowledged + 1` to `last`.
+    /// The last allocated sequence number. Invariant: rows are contiguous from `acknowledged + 1` to `last`.
     #[prost(uint64, tag = "1")]
     pub(crate) last: u64,
     #[prost(uint64, tag = "2")]
@@ -57,7 +57,7 @@ impl State<'_> {
         self.tx.put(key, &cursor)
     }
 
-    /// For an entry that is dear to begin again: it is not, for each partition that it sends to.
+    /// Prefetches all cursors, so that an expensive entry does not restart for each partition that it sends to.
     pub(crate) fn want_outbox_cursors(&self) -> Loaded<()> {
         self.tx.want((0..self.meta.partitions).map(|to| keys::outbox_cursor(PartitionId(to))))
     }
@@ -73,7 +73,7 @@ impl State<'_> {
         Ok(self.tx.get(&keys::outbox_cursor(to))?.unwrap_or_default())
     }
 
-    /// The receiver lives on in another lineage, and has what it had.
+    /// Records the receiver's new lineage, in which it still has the messages that it received.
     pub(super) fn set_receiver_lineage(&mut self, to: PartitionId, lineage: u64) -> Loaded<()> {
         let key = keys::outbox_cursor(to);
         match self.tx.get::<OutboxCursor>(&key)? {
@@ -82,7 +82,7 @@ impl State<'_> {
         }
     }
 
-    /// Forgets messages up to `upto`; the cursor must have given these numbers.
+    /// Deletes messages through `upto`, which the cursor must have allocated.
     pub(crate) fn acknowledge(&mut self, to: PartitionId, mut cursor: OutboxCursor, upto: u64) -> Loaded<()> {
         let sequences = cursor.acknowledged + 1..=upto;
         self.tx.want(sequences.clone().map(|sequence| keys::outbox(to, sequence)))?;

@@ -17,25 +17,25 @@ use crate::payload::{self, PayloadHash, Reference};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
 use crate::time::Timestamp;
 
-/// Parts removed by one entry: each is read before it goes, because the digest wants its bytes.
+/// Parts removed per entry. Each must be read first, to update the digest.
 const PARTS_REMOVED_MAX: u32 = 8;
 
-/// What is known of one text.
+/// The metadata of one payload.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct PayloadRow {
-    /// Bytes of the whole.
+    /// The size of the whole payload.
     #[prost(uint32, tag = "1")]
     pub(crate) bytes: u32,
-    /// Bytes that are here, from the beginning.
+    /// The length of the prefix stored so far.
     #[prost(uint32, tag = "2")]
     pub(crate) stored: u32,
-    /// Rows they are in.
+    /// The number of part rows.
     #[prost(uint32, tag = "3")]
     pub(crate) parts: u32,
-    /// Invariant: how often the other rows hold a reference to it.
+    /// Invariant: the number of references to it in other rows.
     #[prost(uint64, tag = "4")]
     pub(crate) references: u64,
-    /// Until when it is kept although nothing names it.
+    /// It is retained until then even if unreferenced.
     #[prost(message, optional, tag = "5")]
     until: Option<Moment>,
 }
@@ -56,7 +56,7 @@ impl PayloadRow {
     }
 }
 
-/// Finds what nothing names, by time.
+/// Indexes an unreferenced payload by expiry time.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct IdleRow {
     #[prost(bytes = "bytes", tag = "1")]
@@ -67,7 +67,7 @@ pub(crate) struct IdleRow {
 
 impl Row for IdleRow {}
 
-/// Whether what an entry names is here.
+/// Whether the payloads that an entry references are present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Named {
     Here,
@@ -75,7 +75,7 @@ pub(crate) enum Named {
 }
 
 impl State<'_> {
-    /// Takes a part. One that is here already only prolongs the text's time.
+    /// Stores a part. A duplicate only extends the payload's retention.
     pub(crate) fn store_part(&mut self, command: &StorePayload) -> Loaded<Reply> {
         let missing = Ok(Reply::Refused(Refusal::PayloadMissing));
         let Some(hash) = PayloadHash::from_slice(&command.hash) else { return missing };
@@ -102,7 +102,7 @@ impl State<'_> {
         Ok(if row.stored == before.stored { Reply::Unchanged } else { Reply::Done })
     }
 
-    /// Writes a text's row, and keeps it on the list of idle ones as long as it is one.
+    /// Writes a payload's row and updates the idle index.
     fn put_payload(&mut self, hash: PayloadHash, before: Option<PayloadRow>, row: PayloadRow) -> Loaded<()> {
         let listed = |row: &PayloadRow| row.is_idle().then(|| keys::payload_idle(row.until(), hash));
         let old = before.as_ref().and_then(listed);
@@ -120,10 +120,10 @@ impl State<'_> {
         self.tx.put(keys::payload(hash), &row)
     }
 
-    /// Counts what the entry has added and taken away, once all its changes are made. `Missing`: it
-    /// names a text that is not here, so nothing of it may be.
+    /// Updates reference counts after all of the entry's changes. On `Missing`, the entry references an absent payload
+    /// and must be discarded.
     pub(crate) fn count_references(&mut self) -> Loaded<Named> {
-        // Where no text is stored out of line, old bytes name none, and mostly nor do new ones.
+        // Without out-of-line payloads, old bytes hold no references and new ones rarely do.
         let names = |key: &Key, bytes: &[u8]| keys::holds_references(key) && payload::has_reference(bytes);
         if self.meta.payloads == 0 && !self.tx.has_new(names) {
             return Ok(Named::Here);
@@ -164,7 +164,7 @@ impl State<'_> {
         Ok(Named::Here)
     }
 
-    /// Asks for all places in the list of idle texts that these leave or take, so that they are not missed one by one.
+    /// Requests all idle index entries that these changes affect at once, to avoid one miss each.
     fn want_idle_places(&self, moved: &BTreeMap<Reference, i64>) -> Loaded<()> {
         let mut listed = Vec::new();
         for (Reference { hash, .. }, step) in moved {
@@ -200,7 +200,7 @@ impl State<'_> {
         self.tx.range(&Range { from: room.clone().key(), to: room.time(to).key(), limit })
     }
 
-    /// From the end, so that what is left is a beginning. True: nothing is left.
+    /// Removes parts from the end, so that a prefix remains. Returns whether all are removed.
     fn remove_parts(&mut self, key: &Key, idle: &Bytes, left: &mut u32) -> Loaded<bool> {
         let row: IdleRow = decode(idle);
         let Some(hash) = PayloadHash::from_slice(&row.hash) else { return Ok(true) };
@@ -226,7 +226,7 @@ impl State<'_> {
         Ok(true)
     }
 
-    /// When the first text is over that is not over before `from`.
+    /// The earliest expiry of an idle payload at or after `from`.
     pub(crate) fn next_idle(&self, from: Timestamp) -> Loaded<Option<Timestamp>> {
         if self.meta.payloads == 0 {
             return Ok(None);
@@ -238,7 +238,7 @@ impl State<'_> {
     }
 }
 
-/// The bytes that a reference names, part by part; `None` where they are not here.
+/// The parts of a referenced payload; `None` if it is missing.
 pub(crate) fn parts(tx: &Transaction, reference: Reference) -> Loaded<Option<Vec<Bytes>>> {
     let found = tx.get::<PayloadRow>(&keys::payload(reference.hash))?;
     let Some(row) = found.filter(|row| row.is(reference)) else { return Ok(None) };
@@ -247,8 +247,8 @@ pub(crate) fn parts(tx: &Transaction, reference: Reference) -> Loaded<Option<Vec
     keys.iter().map(|key| tx.bytes(key)).collect::<Loaded<Option<Vec<Bytes>>>>()
 }
 
-/// Puts what a text names in its place. Rows name nothing that is not here; should one, its reference
-/// stays for people to see.
+/// Replaces a reference with its payload. Rows never reference a missing payload; if one does, the reference stays
+/// visible.
 pub(crate) fn put_in_place(tx: &Transaction, text: &mut String) -> Loaded<()> {
     let Some(reference) = Reference::parse(text) else { return Ok(()) };
     let Some(parts) = parts(tx, reference)? else { return Ok(()) };

@@ -10,7 +10,7 @@ use crate::partition::state::{State, keys};
 use crate::rows::{Key, Loaded, Row, Transaction};
 use crate::wire;
 
-/// Chunks that are asked for before they are needed: one may hold a failure of 1 MiB.
+/// Maximum chunks to prefetch, since each may hold a failure of 1 MiB.
 const AHEAD_MAX: u32 = 64;
 /// The number of the first chunk of an empty queue: in the middle, so that both ends can grow.
 const MIDDLE: u32 = 1 << 31;
@@ -27,7 +27,7 @@ pub(crate) struct QueueHead {
     /// The number of the chunk after the last. Invariant: `first == next` iff `length == 0`.
     #[prost(uint32, tag = "2")]
     next: u32,
-    /// Items of the first chunk that are taken already.
+    /// Items already dequeued from the first chunk.
     #[prost(uint32, tag = "3")]
     skip: u32,
     /// Items waiting.
@@ -47,7 +47,7 @@ impl QueueHead {
         self.skip
     }
 
-    /// The head of a queue of one chunk in which so many wait.
+    /// The head of a single-chunk queue with `length` items.
     #[cfg(test)]
     pub(crate) fn of_length(length: u32) -> Self {
         Self { first: MIDDLE, next: MIDDLE + 1, length, ..Self::default() }
@@ -61,7 +61,7 @@ impl QueueHead {
 /// The stored chunk.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct QueueChunk {
-    /// Whose it is: a new leader finds pending work by these rows alone.
+    /// The queue's owner, so that a new leader can find pending work from these rows alone.
     #[prost(string, tag = "1")]
     pub(crate) owner: String,
     /// Encoded items.
@@ -75,11 +75,11 @@ impl Row for QueueChunk {
     }
 }
 
-/// Whose queue, and where its chunks are.
+/// A queue's owner and the location of its chunks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue<'a> {
     pub(crate) room: u8,
-    /// Names the chunks. Invariant: never used before by another queue of the table.
+    /// Keys the chunks. Invariant: never reused by another queue of the table.
     pub(crate) number: u64,
     pub(crate) owner: &'a str,
 }
@@ -112,7 +112,7 @@ impl Queue<'_> {
         )
     }
 
-    /// Looks at the waiting items in order, until `visit` says that it has seen enough.
+    /// Visits the queued items in order, until `visit` stops the scan.
     pub(crate) fn look(
         &self,
         tx: &Transaction,
@@ -134,7 +134,7 @@ impl Queue<'_> {
     }
 }
 
-/// Whether a look at a queue goes on.
+/// Whether a scan of a queue continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Look {
     Further,
@@ -142,7 +142,7 @@ pub(crate) enum Look {
 }
 
 impl State<'_> {
-    /// Puts an item last.
+    /// Appends an item.
     pub(crate) fn push_back(&mut self, queue: &Queue, head: &mut QueueHead, item: &[u8]) -> Loaded<()> {
         let item_bytes = wire::delimited_len(item.len());
         if head.length == 0 {
@@ -167,7 +167,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Puts items first, in order, before all that waits.
+    /// Prepends items, preserving their order.
     pub(crate) fn push_front(
         &mut self,
         queue: &Queue,
@@ -198,7 +198,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Rewrites the first chunk without the items that are taken.
+    /// Rewrites the first chunk without its dequeued items.
     fn drop_taken(&mut self, queue: &Queue, head: &mut QueueHead) -> Loaded<()> {
         if head.skip == 0 {
             return Ok(());
@@ -213,7 +213,7 @@ impl State<'_> {
         self.tx.put(key, &chunk)
     }
 
-    /// Takes the first `count` items out.
+    /// Dequeues the first `count` items.
     pub(crate) fn take_front(
         &mut self,
         queue: &Queue,

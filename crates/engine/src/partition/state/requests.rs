@@ -16,15 +16,15 @@ use crate::partition::state::{State, keys};
 use crate::rows::{KeyBuilder, Loaded, Range, Row, decode};
 use crate::time::Timestamp;
 
-/// Old answers one request clears away at most.
+/// Maximum expired replies that one request deletes.
 const CLEARED_MAX: usize = 64;
-/// How far past the window the oldest answer may be before clearing begins: many at once, seldom.
+/// How far past the window the oldest reply may be before cleanup starts, so that deletions are batched.
 const CLEARING_SLACK: Duration = Duration::from_secs(60);
 
-/// The first edition in which answers are kept with the fingerprint of their request.
+/// The first edition in which replies are stored with their request's fingerprint.
 const FINGERPRINTS_SINCE: u32 = 4;
 
-/// The stored answer.
+/// The stored reply.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RequestRow {
     #[prost(uint32, tag = "1")]
@@ -44,7 +44,7 @@ pub(crate) struct RequestRow {
 
 impl Row for RequestRow {}
 
-/// Finds old requests by age.
+/// Indexes a request by age.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct RequestAgeRow {
     #[prost(message, required, tag = "1")]
@@ -56,7 +56,7 @@ pub(crate) struct RequestAgeRow {
 impl Row for RequestAgeRow {}
 
 impl State<'_> {
-    /// What this request was answered before; a refusal where that was another one with the same key.
+    /// The stored reply to this request, or a refusal if a different request used the same key.
     pub(crate) fn answered(&self, request: &RequestId, fingerprint: Option<u64>) -> Loaded<Option<Reply>> {
         let row: Option<RequestRow> = self.tx.get(&keys::request(request))?;
         if mutants::active(mutants::REQUEST_ID_IGNORED) {
@@ -67,7 +67,7 @@ impl State<'_> {
             .map(|row| if is_another(&row) { Reply::Refused(Refusal::KeyReused) } else { row.into_reply() }))
     }
 
-    /// Remembers an answer.
+    /// Stores a reply for retries.
     pub(crate) fn remember(
         &mut self,
         request: &RequestId,
@@ -89,8 +89,8 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Leaves the answer to its start behind where an instance goes soon after that: the start may come
-    /// again, and must not make another.
+    /// Stores the start's reply if an instance is removed soon after creation, so that a retried start does not create
+    /// another.
     pub(crate) fn remember_start(&mut self, instance: &Instance) -> Loaded<()> {
         let created = instance.row.created.map_or(Timestamp::ZERO, Timestamp::from);
         let is_young = self.at.since(created) <= Duration::from_secs(limits::CALL_WINDOW_SECONDS);
@@ -101,8 +101,8 @@ impl State<'_> {
         self.remember(&request, None, &Reply::Started { instance: instance.id.clone(), by: instance.begun() })
     }
 
-    /// When a request that comes now is taken to have come, so that all are forgotten in one order: one of
-    /// a gateway's numbers is as good as old.
+    /// The time under which a new request is indexed. Gateway-assigned ids are backdated, so that all requests expire
+    /// in one order.
     fn filed_at(&self, request: &RequestId) -> Timestamp {
         let ahead = limits::REQUEST_WINDOW_SECONDS - limits::CALL_WINDOW_SECONDS;
         if request.is_of_gateway() { self.at.minus(Duration::from_secs(ahead)) } else { self.at }

@@ -7,7 +7,7 @@
 //! Pending, Running --(no worker can)------> Stuck     --(resume)--> as before
 //! Running     --(terminate)---------------> Terminating
 //! Suspended   --(terminate)---------------> Terminated
-//! Running, Terminating --(turn says so)---> Completed | Failed | Terminated
+//! Running, Terminating --(turn result)----> Completed | Failed | Terminated
 //! any open    --(forced, or never began)--> Terminated
 //! Failed      --(rewind)------------------> Running
 //! ```
@@ -38,19 +38,19 @@ pub(crate) enum Status {
     Terminated(Ended),
 }
 
-/// No turn is done yet.
+/// No turn has completed yet.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Pending {
-    /// Set while the start is still ahead: then no turn is offered.
+    /// Set until the scheduled start. No turn is offered meanwhile.
     #[prost(message, optional, tag = "1")]
     pub(crate) until: Option<Moment>,
 }
 
-/// At least one turn is done.
+/// At least one turn has completed.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Running {}
 
-/// The inbox is held, by a person or because no worker can take the turn.
+/// Inbox delivery is paused, because the instance is suspended or stuck.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct InboxHold {
     #[prost(string, tag = "1")]
@@ -60,14 +60,14 @@ pub(crate) struct InboxHold {
     pub(crate) pending: Option<Pending>,
 }
 
-/// The worker is asked to end the instance.
+/// Termination awaits the worker's confirmation.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Terminating {
     #[prost(bool, tag = "1")]
     pub(crate) recursive: bool,
 }
 
-/// Nothing happens any more.
+/// The instance has finished.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Ended {
     #[prost(message, required, tag = "1")]
@@ -87,7 +87,7 @@ impl Status {
         Self::Pending(Pending { until: until.map(Moment::from) })
     }
 
-    /// A turn may be handed out, if the inbox holds anything.
+    /// Whether a turn may be dispatched if the inbox is not empty.
     pub(crate) fn is_runnable(&self) -> bool {
         match self {
             Self::Pending(pending) => pending.until.is_none(),
@@ -111,7 +111,7 @@ impl Status {
         }
     }
 
-    /// What is there to go back to when a hold is released; `None` where nothing can be held.
+    /// The status to restore on resume; `None` if the instance cannot be suspended or marked stuck.
     fn holdable(&self) -> Option<Option<Pending>> {
         match self {
             Self::Pending(pending) => Some(Some(*pending)),
@@ -146,7 +146,7 @@ impl Status {
         true
     }
 
-    /// The scheduled start has come.
+    /// The scheduled start is due.
     pub(super) fn become_due(&mut self) {
         match self {
             Self::Pending(pending) => pending.until = None,
@@ -163,7 +163,7 @@ impl Status {
         }
     }
 
-    /// The first turn is done; also while held meanwhile.
+    /// Records that the first turn has completed, even if the instance became suspended or stuck meanwhile.
     pub(super) fn become_running(&mut self) {
         match self {
             Self::Pending(_) => *self = Self::Running(Running {}),
@@ -197,7 +197,7 @@ impl Status {
         };
     }
 
-    /// What people and the wire are shown.
+    /// The externally visible status.
     pub(crate) fn shown(&self) -> StatusName {
         match self {
             Self::Pending(_) => StatusName::Pending,
@@ -212,16 +212,16 @@ impl Status {
     }
 }
 
-/// A status as the wire knows it.
+/// A status as the protocol defines it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StatusName {
     /// Created, no turn done.
     Pending,
     /// At least one turn done, not ended.
     Running,
-    /// The inbox is held.
+    /// Inbox delivery is paused.
     Suspended,
-    /// Ended well.
+    /// Ended successfully.
     Completed,
     /// Ended with failure details.
     Failed,
@@ -230,7 +230,7 @@ pub enum StatusName {
 }
 
 impl StatusName {
-    /// Every status, in the order people are shown them.
+    /// Every status, in display order.
     pub const ALL: [Self; 6] =
         [Self::Pending, Self::Running, Self::Suspended, Self::Completed, Self::Failed, Self::Terminated];
 
@@ -246,7 +246,7 @@ impl StatusName {
         }
     }
 
-    /// Nothing happens to the instance any more.
+    /// Whether the instance has finished.
     pub fn is_terminal(self) -> bool {
         match self {
             Self::Completed | Self::Failed | Self::Terminated => true,
@@ -254,7 +254,7 @@ impl StatusName {
         }
     }
 
-    /// From the wire's number; numbers nobody should see give `None`.
+    /// Converts from the protocol's number; `None` for statuses that are never exposed.
     pub fn from_wire(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|status| status.wire() == number)
     }

@@ -13,25 +13,25 @@ use crate::rows::Row;
 pub(crate) struct SweepRow {
     #[prost(string, tag = "1")]
     pub(crate) instance: String,
-    /// The execution whose open tasks go; 0: none.
+    /// The execution whose open tasks are deleted; 0 for none.
     #[prost(uint64, tag = "2")]
     pub(crate) execution: u64,
-    /// The execution's history and list of children go too.
+    /// Also deletes the execution's history and list of children.
     #[prost(bool, tag = "3")]
     pub(crate) history: bool,
-    /// The life whose inbox goes; 0: none.
+    /// The incarnation whose inbox is deleted; 0 for none.
     #[prost(uint64, tag = "4")]
     pub(crate) inbox: u64,
-    /// The life whose texts go; 0: none.
+    /// The incarnation whose payloads are deleted; 0 for none.
     #[prost(uint64, tag = "5")]
     pub(crate) values: u64,
     /// A [`ChildrenFate`]'s number.
     #[prost(uint32, tag = "6")]
     pub(crate) children: u32,
-    /// Which child is next, while they are told.
+    /// The cursor while children are being notified.
     #[prost(bytes = "bytes", tag = "8")]
     pub(crate) after: bytes::Bytes,
-    /// The instance's family, where its earlier children are meant too; 0: they are not.
+    /// The instance's family, if children of earlier executions are included; otherwise 0.
     #[prost(uint64, tag = "9")]
     pub(crate) family: u64,
     /// The termination reason, until every child has been sent it.
@@ -41,16 +41,16 @@ pub(crate) struct SweepRow {
 
 impl Row for SweepRow {}
 
-/// What becomes of an execution's children.
+/// What a sweep does with an execution's children.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChildrenFate {
-    /// Nothing: they live on.
+    /// They are unaffected.
     Left,
-    /// Those that have ended are purged, when the list of them goes.
+    /// Ended children are purged when the list is deleted.
     Purged,
     /// They are terminated, before anything is removed.
     Terminated,
-    /// They live on, and go to the earlier ones of their family.
+    /// They keep running, and move under the instance's family.
     Kept,
 }
 
@@ -75,7 +75,7 @@ impl SweepRow {
 }
 
 impl State<'_> {
-    /// Leaves rows to later entries to clear away.
+    /// Schedules rows for deletion by later entries.
     pub(crate) fn leave_to_sweep(&mut self, instance: &Instance, mut row: SweepRow) {
         row.instance = instance.id.as_str().to_owned();
         let number = self.meta.take_number();

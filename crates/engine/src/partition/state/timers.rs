@@ -12,7 +12,7 @@ use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::{KeyBuilder, Loaded, Range, Row};
 use crate::time::Timestamp;
 
-/// The row found by due time.
+/// The row keyed by due time.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct DueRow {
     #[prost(string, tag = "1")]
@@ -38,7 +38,7 @@ pub(crate) struct DueRow {
 
 impl Row for DueRow {}
 
-/// The row found by execution.
+/// The row keyed by execution.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TimerRow {
     #[prost(message, required, tag = "1")]
@@ -100,7 +100,7 @@ impl State<'_> {
         self.effect(Effect::WakeAt(due.into()));
     }
 
-    /// Removes both rows of a timer, which the caller has asked for with those of its page; the count is the caller's.
+    /// Removes both rows of a timer. The caller must have loaded them with its page, and must update the count.
     pub(crate) fn remove_timer(&mut self, number: u64, due: Timestamp, task: TaskKey) -> Loaded<()> {
         self.tx.remove(keys::timer_due(due, number, task))?;
         self.tx.remove(keys::timer(number, task))

@@ -7,7 +7,7 @@ use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::{State, keys};
 use crate::rows::{Key, Loaded, Row};
 
-/// Which text. Numbers are the format's.
+/// The kind of payload. Numbers are part of the row format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Value {
     Input,
@@ -33,7 +33,7 @@ impl Value {
     }
 }
 
-/// The stored row: one of the two.
+/// The stored row. Only one of its fields is used.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ValueRow {
     #[prost(string, optional, tag = "1")]
@@ -53,14 +53,14 @@ impl InstanceRow {
         keys::value(self.life, value.number())
     }
 
-    /// Bits of texts that do not exist are never set.
+    /// Whether only the bits of known payload kinds are set.
     pub(crate) fn values_are_known(&self) -> bool {
         self.values & !Value::ALL.iter().fold(0, |bits, value| bits | value.bit()) == 0
     }
 }
 
 impl State<'_> {
-    /// Sets a text, or removes it.
+    /// Sets or removes a payload.
     pub(crate) fn set_value(
         &mut self,
         instance: &mut Instance,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::rows::Key;
 
-/// Runs `[from, to)`, by `from`. Invariant: none has a row, and no two touch.
+/// Ranges `[from, to)`, keyed by `from`. Invariant: none has a row, and no two touch.
 #[derive(Debug, Default)]
 pub(super) struct Gaps(BTreeMap<Key, Key>);
 
@@ -18,7 +18,7 @@ impl Gaps {
         self.0.range(..=key).next_back().map_or(key, |(_, to)| to.max(key))
     }
 
-    /// There is no row in `[from, to)`.
+    /// Records that `[from, to)` is empty.
     pub(super) fn add(&mut self, mut from: Key, to: &Key) {
         let to = self.skip(to).clone();
         while let Some((touched, _)) = self.0.range(..=&to).next_back().filter(|(_, end)| **end >= from) {
@@ -29,7 +29,7 @@ impl Gaps {
         self.0.insert(from, to);
     }
 
-    /// There is a row now: a gap around it ends before it.
+    /// Truncates any gap that contains a new row.
     pub(super) fn fill(&mut self, key: &Key) {
         if let Some((_, to)) = self.0.range_mut(..=key).next_back().filter(|(_, to)| **to > *key) {
             to.clone_from(key);

@@ -78,14 +78,14 @@ pub struct Overlay {
     gaps: Gaps,
 }
 
-/// What a row is, as far as the overlay knows.
+/// The result of an overlay lookup.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
     /// The newest value.
     Value(Bytes),
     /// Deleted by an entry that is not in the tables yet.
     Deleted,
-    /// Ask the tables.
+    /// Not in the overlay; read the tables.
     Unknown,
 }
 
@@ -144,8 +144,7 @@ impl Overlay {
         }
     }
 
-    /// Entries up to and including `upto` are committed: what they replaced is gone permanently.
-    /// Returns the number of their row changes.
+    /// Commits entries through `upto` and drops their undo data. Returns the number of their row changes.
     pub fn commit(&mut self, upto: u64) -> usize {
         let before = self.tail.len();
         while self.tail.front().is_some_and(|undo| undo.index <= upto) {
@@ -169,7 +168,7 @@ impl Overlay {
         row.created <= self.checkpointed
     }
 
-    /// Forgets what is not committed: those entries may never have happened.
+    /// Undoes the uncommitted entries, which may never commit.
     pub fn drop_tail(&mut self) {
         self.gaps = Gaps::default();
         for Undo { key, before, .. } in std::mem::take(&mut self.tail).into_iter().rev() {
@@ -303,7 +302,7 @@ impl Overlay {
             .collect()
     }
 
-    /// The tables hold everything up to and including `upto` durably.
+    /// Records that the tables durably hold all entries through `upto`.
     pub fn stored(&mut self, upto: u64) {
         (self.gaps, self.scanned, self.order) = (Gaps::default(), BitSet::default(), BTreeMap::new());
         self.committed.take_if(|index| *index <= upto);
@@ -316,7 +315,7 @@ impl Overlay {
             }
         }
         self.tail.shrink_to_fit();
-        // Most go: building what is left costs less than taking them out, and frees the slots.
+        // Most rows are dropped, so rebuilding is cheaper than removing them, and frees the slots.
         let (rows, unsummed) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.unsummed));
         for (slot, key, row) in rows.iter() {
             if row.newest.index > upto {
@@ -331,7 +330,7 @@ impl Overlay {
         }
     }
 
-    /// Bytes of keys and values held, what was replaced by entries that are not committed included.
+    /// Bytes of keys and values held, including undo data.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -341,7 +340,7 @@ impl Overlay {
         self.rows.len() == 0
     }
 
-    /// Whether there is anything for the tables.
+    /// Whether any committed changes await a checkpoint.
     pub fn has_committed(&self) -> bool {
         self.committed.is_some()
     }

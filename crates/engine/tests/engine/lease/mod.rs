@@ -1,6 +1,4 @@
-//! The words of transcripts about which site owns a hub.
-//!
-//! Not here: the machine that they are about, which is the catalog's (`catalog`).
+//! Transcript verbs for the app lease. They run on the machine in `catalog`.
 
 mod stopped;
 
@@ -159,7 +157,7 @@ fn grant(text: &str) -> WorkerGrant {
     WorkerGrant { site: site.to_owned(), app: app.to_owned() }
 }
 
-/// A site, and with an app where one is named.
+/// Formats a site, with its app if it has one.
 fn told_party(site: &str, app: &str) -> String {
     if app.is_empty() { site.to_owned() } else { format!("{site}/{app}") }
 }
@@ -259,7 +257,7 @@ fn told_receipt(receipt: &LeaseChange) -> String {
     )
 }
 
-/// Something that somebody might ask of a lease, sensible or not.
+/// A random lease command, valid or not.
 pub(crate) fn random_line(dice: &mut Dice, hub: usize) -> String {
     let (version, site) = (dice.below(8), dice.below(4));
     match dice.below(4) {

@@ -1,7 +1,7 @@
-//! A move that stops after some of a hub's partitions have its epoch, for each number of them, and what may come
-//! then: somebody carries it on, gives it up, or its new owner is lost. One owner in the end, and never two.
+//! Interrupts a lease move after each possible number of partitions has its epoch. The move is then resumed or aborted,
+//! or its target is lost. The hub must end with one owner and never have two.
 //!
-//! The machines are the real ones. Not here: every order of such things, with fewer partitions (`models::lease`).
+//! Uses the production state machines. `models::lease` explores all interleavings with fewer partitions.
 
 use engine::catalog::{Lease, Reply, lease};
 use engine::id::HubId;
@@ -13,7 +13,7 @@ use crate::support::{LINEAGE, Machine, Memory};
 
 const PARTITIONS: u32 = 8;
 
-/// A hub of eight partitions at `west`, which is on its way to `east`, and who carries it.
+/// A hub of eight partitions that is moving from `west` to `east`, and its lease controller.
 struct Hub {
     catalog: Catalog,
     partitions: Vec<Machine>,
@@ -40,7 +40,7 @@ impl Hub {
         self.catalog.see(|rows| lease(rows, HubId(1))).unwrap()
     }
 
-    /// The first partitions are told who owns them.
+    /// Sends the epoch and owner to the first `count` partitions.
     fn raise(&mut self, count: usize, (lease, owner): (u64, &str)) {
         for (partition, machine) in (0..).zip(&mut self.partitions).take(count) {
             machine.apply(Command::RaiseEpoch(RaiseEpoch {
@@ -54,7 +54,7 @@ impl Hub {
         }
     }
 
-    /// Whoever reads the record does the rest of what it says.
+    /// Completes the move from the lease record alone.
     fn carry_on(&mut self) {
         let moving = self.lease().moving.unwrap();
         self.raise(PARTITIONS as usize, (moving.epoch, &moving.to));
@@ -72,7 +72,7 @@ impl Hub {
 }
 
 #[test]
-fn a_move_that_stops_after_any_number_of_partitions_comes_to_one_owner_whatever_follows() {
+fn a_move_interrupted_after_any_number_of_partitions_ends_with_one_owner() {
     let cases = [
         ("", "east"),
         ("move-lease 1 version=2 to=west cause=given-up", "west"),
@@ -87,7 +87,7 @@ fn a_move_that_stops_after_any_number_of_partitions_comes_to_one_owner_whatever_
             assert!(matches!(hub.ask(then), Reply::Lease(_)), "{then}");
         }
         hub.carry_on();
-        // Whoever began it wakes up and goes on where he was.
+        // The original controller wakes up and continues where it stopped.
         hub.raise(PARTITIONS as usize, (2, "east"));
         hub.ask("grant-lease 1 epoch=2 to=east");
         let lease = hub.lease();

@@ -1,9 +1,8 @@
-//! Every order of what can happen to a lease in a small world: moves asked for, given up and overtaken by
-//! others, their carriers stopped and woken at any step, messages late and twice, a catalog restored.
+//! Model-checks the app lease: moves that start, abort and supersede each other, controllers that pause at any step,
+//! delayed and duplicated messages, and a restored catalog.
 //!
-//! Each state of a machine is met once and gets a number, so that a world is a few numbers and a hundred thousand
-//! worlds take seconds. Not here: what a lease says after each command, told one by one
-//! (`scenarios/catalog/lease.txt`), and which sites hear each other (`sim::models`).
+//! Machine states are interned, so a model state is a few numbers and 100,000 states take seconds.
+//! `scenarios/catalog/lease.txt` covers individual commands, and `sim::models` covers connectivity between sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,16 +18,16 @@ use super::Bug;
 use crate::catalog::{Line, Machine as Catalog};
 use crate::support::{self, LINEAGE, Memory};
 
-/// Who is to own the hub: a site and an app. Two of them are at one site, and the last has witnesses only.
+/// Candidate owners, as site and app. Two share a site, and the last site has only witnesses.
 const PARTIES: [(&str, &str); 4] = [("west", ""), ("west", "green"), ("east", ""), (WITNESSES, "")];
 const WITNESSES: &str = "north";
 const PARTITIONS: usize = 2;
-/// Moves, those that take the place of others included.
+/// Maximum moves, including superseding ones.
 const MOVES_MAX: usize = 4;
 const HUB: u32 = 1;
 
-/// A move that the catalog ordered, and which partitions have answered that they have its epoch. Whoever
-/// carries it may stop and wake at any time: what it can say, it can say at any time and again.
+/// A move that the catalog started, and the partitions that have acknowledged its epoch. Its controller may pause at
+/// any point, so each of its messages can arrive at any time, repeatedly.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Ordered {
     epoch: u64,
@@ -42,23 +41,23 @@ struct World {
     partitions: [usize; PARTITIONS],
     ordered: Vec<Ordered>,
     is_restored: bool,
-    /// Partitions that went back, or had another owner in the epoch that they had.
+    /// Partitions whose epoch decreased, or whose owner changed within an epoch.
     fallen: BTreeSet<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
-    /// The catalog is asked to send the lease to one of [`PARTIES`].
+    /// Requests a lease move to one of [`PARTIES`].
     Move(LeaseCause, usize),
-    /// A partition hears of an ordered move, and whoever carries it hears the answer.
+    /// A partition receives a move, and the controller receives the reply.
     Raise { partition: usize, ordered: usize },
-    /// Whoever carries an ordered move says that all partitions have its epoch.
+    /// The controller reports that all partitions have the move's epoch.
     Grant { ordered: usize },
-    /// The catalog is as it was at first.
+    /// Restores the catalog to its initial state.
     Restore,
 }
 
-/// The states of one kind of machine that were met, and what each command made of them.
+/// The visited states of one kind of machine, and their transitions.
 struct Met<M, S> {
     machines: Vec<(M, S)>,
     numbers: BTreeMap<S, usize>,
@@ -94,10 +93,10 @@ impl<M: Clone, S: Clone + Ord> Met<M, S> {
 /// A site and an app.
 type Owner = (String, String);
 
-/// An epoch and its owner: all that counts of a partition.
+/// An epoch and its owner: the relevant state of a partition.
 type Owned = (u64, Owner);
 
-/// All that counts of a lease.
+/// The relevant state of a lease.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Record {
     granted: Owned,
@@ -116,7 +115,7 @@ struct Machines {
     bug: Bug,
 }
 
-/// The model: what its machines have become so far is only remembered, so that it need not be done again.
+/// The model. Its machines only memoise transitions.
 struct Leases(Mutex<Machines>);
 
 fn raise(epoch: u64, (site, app): (&str, &str)) -> Command {
@@ -141,7 +140,7 @@ fn is_done(machine: &mut support::Machine, command: Command) -> bool {
 }
 
 impl Machines {
-    /// A hub of the first of them, and partitions with an orchestration whose first turn is handed out.
+    /// A hub owned by the first party, whose partitions each have an orchestration with its first turn dispatched.
     fn new() -> Self {
         let mut catalog = Catalog::default();
         for site in ["west", "east"] {
@@ -161,7 +160,7 @@ impl Machines {
         Self { catalogs, partitions, bug: Bug::here() }
     }
 
-    /// The catalog is asked something; if a move comes of it, somebody carries it.
+    /// Sends a command to the catalog. Any resulting move gets a controller.
     fn ask(
         &mut self,
         world: &World,
@@ -203,7 +202,7 @@ impl Machines {
         })
     }
 
-    /// A partition hears of a move, and whoever carries it hears the answer.
+    /// Delivers a move to a partition, and the reply to the controller.
     fn raise(&mut self, world: &World, at: usize, ordered: usize) -> World {
         let Ordered { epoch, to, .. } = world.ordered[ordered].clone();
         let from = world.partitions[at];
@@ -229,7 +228,7 @@ impl Machines {
         })
     }
 
-    /// Whether some partition knows more than the catalog.
+    /// Whether some partition is ahead of the catalog.
     fn is_behind(&self, world: &World) -> bool {
         let (epoch, owner) = self.catalogs.see(world.catalog).given();
         let knows_more = |(known, of): &Owned| known > epoch || (known == epoch && of != owner);
@@ -245,7 +244,7 @@ impl Machines {
             .all(|owned| owned == granted || owned.0 > granted.0)
     }
 
-    /// Somebody who knows nothing but the record carries on from here, alone: there is an owner in the end.
+    /// Whether a single controller that knows only the lease record reaches a stable owner from this state.
     fn comes_to_rest(&mut self, world: &World) -> bool {
         let mut world = world.clone();
         for _ in 0..3 {
@@ -277,7 +276,7 @@ fn see(catalog: &Catalog) -> Record {
     }
 }
 
-/// What is the same but for its time is the same here.
+/// Applies a command at a fixed time, so that states do not differ by time alone.
 fn ask_at_one_time(catalog: &mut Catalog, command: catalog::Command) {
     catalog.index = 100;
     catalog.apply(command);
@@ -302,7 +301,7 @@ impl Model for Leases {
         if world.ordered.len() < MOVES_MAX {
             let causes =
                 [LeaseCause::HandOver, LeaseCause::Failover, LeaseCause::GivenUp, LeaseCause::Renewed];
-            // Nobody renews a lease that every partition accepts.
+            // A lease that every partition accepts is not renewed.
             let is_behind = self.machines().is_behind(world);
             let causes = causes.into_iter().filter(|cause| *cause != LeaseCause::Renewed || is_behind);
             actions
@@ -351,7 +350,7 @@ impl Model for Leases {
     }
 }
 
-/// Goes through all worlds; how many there are, or what is wrong with one.
+/// Explores all states. Returns their number, or a violation.
 pub(crate) fn explore() -> Result<usize, String> {
     let checked = super::explore(Leases(Mutex::new(Machines::new())))?;
     checked.model().machines().turns_count_in_their_epoch()?;
@@ -359,7 +358,7 @@ pub(crate) fn explore() -> Result<usize, String> {
 }
 
 impl Machines {
-    /// In each state that a partition was ever in, workers of every epoch wake up and answer the turn they had.
+    /// In every visited partition state, workers of every epoch submit a late result for their turn.
     fn turns_count_in_their_epoch(&self) -> Result<(), String> {
         let epochs: BTreeSet<u64> = self.partitions.machines.iter().map(|(_, (epoch, _))| *epoch).collect();
         for (machine, (now, owner)) in &self.partitions.machines {
@@ -390,7 +389,7 @@ impl Machines {
 }
 
 #[test]
-fn in_whatever_order_things_happen_a_partition_has_one_owner_an_epoch_and_a_hub_one_in_the_end() {
+fn partitions_have_one_owner_per_epoch_and_the_hub_converges_in_every_interleaving() {
     let worlds = explore().unwrap();
     assert!(worlds > 10_000, "only {worlds} worlds");
 }

@@ -1,7 +1,6 @@
-//! Every order of what can happen in a small world, gone through by a model checker. The machines in it are the
-//! real ones, not a copy of their rules.
+//! Model checks that explore every interleaving of a small configuration, using the production state machines.
 //!
-//! Not here: random orders of longer runs (`random`, and the simulation).
+//! `random` and the simulator cover longer runs in random order.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -13,7 +12,7 @@ pub(crate) mod lease;
 pub(crate) mod seed_sets;
 pub(crate) mod serving;
 
-/// Goes through all worlds of a model. An error says by which steps one comes about that must not be.
+/// Explores all states of a model. An error lists the steps that lead to a violation.
 fn explore<M>(model: M) -> Result<impl Checker<M>, String>
 where
     M: Model + Send + Sync + 'static,

@@ -1,9 +1,9 @@
-//! Every order of what can happen between a node, the seeds, and somebody who gives up the history of a group that
-//! the node has a replica of: answers late and twice, the seed and the node started again, a clock that is slow.
+//! Model-checks the node lease while a lineage of one of the node's replicas is ended: delayed and duplicated replies,
+//! restarts of the seed node and the node, and a slow clock.
 //!
-//! Of three seeds two must let the node serve, and two must say that nobody serves
-//! by the old history any more, for something to go wrong. So one does both: that one is here. Another grants
-//! whatever it is asked, and the third says that all is over. Not here: consensus, and changing seeds (`seed_sets`).
+//! A violation needs two of three seed nodes to grant a lease, and two to confirm that no node serves the old lineage.
+//! One must therefore do both, and only that one is modelled. The second always grants, and the third always confirms.
+//! Raft is not modelled, and `seed_sets` covers seed set changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use super::Bug;
 const GROUP: Group = (HubId(1), PartitionId(0));
 const OLD: Lineage = Lineage(1);
 const NEW: Lineage = Lineage(2);
-/// The seed that is here, and the one that grants everything.
+/// The modelled seed node, and the one that always grants.
 const SEED: NodeId = NodeId(1);
 const GENEROUS: NodeId = NodeId(2);
 const LENGTH: Duration = Duration::from_secs(2);
-/// By so much the node's clock may be late in all this time.
+/// How far the node's clock may fall behind in total.
 const MARGIN: Duration = Duration::from_secs(1);
 const END: Duration = Duration::from_secs(4);
 const TICK: Duration = Duration::from_secs(1);
@@ -31,13 +31,13 @@ const TICK: Duration = Duration::from_secs(1);
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct World {
     now: Duration,
-    /// How late the node's clock is.
+    /// How far the node's clock is behind.
     late: Duration,
     lease: Lease,
     seed: Seed,
-    /// Answers of the seed that may arrive at any time, each with the time of its question.
+    /// Grants that may arrive at any time, each with its request time.
     grants: BTreeSet<(Duration, Grant)>,
-    /// The seed has said that the old history is over.
+    /// The seed node has confirmed that the old lineage has ended.
     is_over: bool,
 }
 
@@ -62,7 +62,7 @@ impl World {
         self.now - self.late
     }
 
-    /// Another world, without what makes no difference any more: answers whose time is over.
+    /// The successor state, without expired grants, which no longer matter.
     fn with(&self, change: impl FnOnce(&mut Self)) -> Self {
         let mut next = self.clone();
         change(&mut next);
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// The node serves by the old history, and most seeds have said that nobody does.
+    /// Whether the node serves the old lineage after a quorum of seed nodes has confirmed that none does.
     fn is_wrong(&self) -> bool {
         self.is_over && self.clock() < self.lease.until() && self.lease.lineages().count(GROUP, OLD)
     }
@@ -88,17 +88,17 @@ impl World {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Action {
-    /// A second passes, and the node's clock stands still in it, or not.
+    /// A second passes, during which the node's clock may stall.
     Tick {
         stands: bool,
     },
-    /// The node asks, and the seed answers. A question that was long on its way is worth less than one that was not.
+    /// The node requests a lease and the seed node replies. Delaying the request would only shorten the lease.
     Ask,
-    /// An answer arrives.
+    /// A grant arrives.
     Hear(Duration, Grant),
-    /// Somebody tells the seed that the old history is over.
+    /// Notifies the seed node that the old lineage has ended.
     Raise,
-    /// Somebody asks the seed whether nobody goes by it any more.
+    /// Asks the seed node to confirm that no node serves the old lineage.
     IsOver,
     RestartSeed,
     RestartNode,
@@ -122,7 +122,7 @@ impl Model for Serving {
         }
         actions.extend([Action::Ask, Action::Raise, Action::IsOver, Action::RestartNode]);
         actions.extend(world.grants.iter().map(|(asked, grant)| Action::Hear(*asked, grant.clone())));
-        // One that has nothing to tell begins as it began.
+        // Restarting a seed node that knows no ended lineage changes nothing.
         actions.extend((!world.seed.lineages().is_empty()).then_some(Action::RestartSeed));
     }
 
@@ -154,13 +154,13 @@ impl Model for Serving {
     }
 }
 
-/// Goes through all worlds; how many there are, or what is wrong with one.
+/// Explores all states. Returns their number, or a violation.
 pub(crate) fn explore() -> Result<usize, String> {
     Ok(super::explore(Serving(Bug::here()))?.unique_state_count())
 }
 
 #[test]
-fn nobody_serves_by_a_history_once_most_seeds_say_that_it_is_over() {
+fn no_node_serves_a_lineage_after_a_quorum_of_seed_nodes_confirms_its_end() {
     let worlds = explore().unwrap();
     assert!(worlds > 5_000, "only {worlds} worlds");
 }

@@ -19,7 +19,7 @@ use super::call::Call;
 use super::query::{in_bulk, page_size};
 use super::{check, convert, cursor, status};
 
-/// Locks that one call looks at; the SDKs call again with its token.
+/// Locks checked per call. SDKs continue with the returned token.
 const LOCKS_MAX: usize = 1_000;
 
 /// Puts an operation into an entity's mailbox.
@@ -62,12 +62,12 @@ fn check_request(id: String) -> Result<String, Status> {
     Ok(id)
 }
 
-/// The SDKs give each signal an id; a signal that is sent again with it is the same one.
+/// Deduplicates retries by the id that SDKs give each signal.
 fn repeat_of(entity: &EntityId, request: &str) -> Option<RequestId> {
     (!request.is_empty()).then(|| RequestId { source: format!("signal {entity} {request}"), counter: 0 })
 }
 
-/// What is known about an entity.
+/// Reads an entity.
 pub(super) async fn get(
     call: Arc<Call>,
     request: proto::GetEntityRequest,
@@ -113,7 +113,7 @@ pub(super) async fn query(
     })
 }
 
-/// Takes locks from orchestrations that are over. Empty entities are never kept, so none is removed.
+/// Releases the locks of finished orchestrations. Empty entities are never stored, so none is removed.
 pub(super) async fn clean_storage(
     call: Call,
     request: proto::CleanEntityStorageRequest,
@@ -144,7 +144,7 @@ async fn release_if_orphaned(call: &Call, hub: &Hub, lock: &LockedEntity) -> Res
     Ok(matches!(reply.map_err(|error| status::unavailable(&error))?, Reply::Done))
 }
 
-/// Removes an entity's state; how many had one.
+/// Removes an entity's state. Returns 1 if it had any, otherwise 0.
 pub(super) async fn delete(hub: &Hub, entity: EntityId, caller: String) -> Result<u32, Status> {
     let delete = DeleteEntity { entity: entity.as_str().to_owned(), request: None, caller };
     let reply = hub.ask(entity.as_instance(), Command::DeleteEntity(delete)).await;

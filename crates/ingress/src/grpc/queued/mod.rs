@@ -1,7 +1,7 @@
-//! Writes that are queued where no leader is reached: the metadata entry `outlast-when-unreachable`.
+//! The `outlast-when-unreachable` metadata entry: queues a write if no leader is reachable.
 //!
-//! For calls that change one instance or signal an entity; they are answered as always, and `outlast-queued` in
-//! the answer's metadata has the write's number. Not here: the queue (`server::node::queued`).
+//! It applies to calls that change one instance or signal an entity. They get their usual response, with the queued
+//! write's number in the `outlast-queued` metadata. The queue is in `server::node::queued`.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::rpc::Rpc;
 use super::status;
 
 impl Call {
-    /// Whether what this call writes may be queued.
+    /// The caller's request to queue this write, if any.
     pub(super) fn wish(&self) -> Result<Option<QueueRequest>, Status> {
         let writes = matches!(
             self.rpc,
@@ -43,7 +43,7 @@ impl Call {
     }
 }
 
-/// Answers a call whose write may be queued; its number if it was.
+/// Serves a call whose write may be queued, and returns the write's number if it was.
 pub(super) async fn answered<T>(
     wish: QueueRequest,
     answer: impl Future<Output = Result<T, Status>>,
@@ -59,7 +59,7 @@ pub(super) async fn answered<T>(
     Ok((answer?, receipt.map(|receipt| receipt.number)))
 }
 
-/// Says which number a write has that was queued.
+/// Adds a queued write's number to the response headers.
 pub(super) fn tell(headers: &mut HeaderMap, number: Option<u64>) {
     if let Some(number) = number {
         headers.insert("outlast-queued", HeaderValue::from(number));

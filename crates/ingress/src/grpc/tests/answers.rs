@@ -1,13 +1,11 @@
-//! Workers' answers that cannot be taken as they are: their work ends or comes again, and no other is hurt.
-//!
-//! Not here: what a turn may ask for (`workers::turn`).
+//! Tests that an unusable worker response fails or redelivers its work item and affects no other work.
 
 use engine::limits::{VALUE_BYTES_MAX, WORK_ITEM_BYTES_MAX};
 use server::peers::gateway::Gateway;
 
 use super::*;
 
-/// Bytes of a value that is more than a message may be.
+/// A value of this size does not fit in a message.
 const NO_MESSAGE: usize = OPTIONS.message_bytes_max;
 
 async fn signal(bench: &Bench, operations: &[&str]) {
@@ -18,8 +16,8 @@ async fn signal(bench: &Bench, operations: &[&str]) {
     }
 }
 
-/// Answers the next batch for an entity that appends each operation's name, and so many bytes for `!`. Gives the state
-/// that it found, and the names.
+/// Completes the next batch as an entity that appends each operation's name, or `bytes` bytes for `!`. Returns the
+/// previous state and the names.
 async fn append(worker: &mut Worker, bytes: usize) -> String {
     let (Work::EntityRequestV2(batch), completion_token) = worker.next().await else { panic!("no batch") };
     let name = |event: proto::HistoryEvent| match event.event_type {
@@ -41,7 +39,7 @@ async fn append(worker: &mut Worker, bytes: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operation_whose_outcome_cannot_be_kept_takes_no_other_of_its_batch_along() {
+async fn unstorable_outcome_fails_only_its_own_operation() {
     for bytes in [VALUE_BYTES_MAX, NO_MESSAGE] {
         let bench = Bench::new().await;
         signal(&bench, &["a", "!", "b"]).await;
@@ -65,7 +63,7 @@ async fn at_activity(bench: &Bench) -> (Worker, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_is_more_than_a_message_fails_its_activity_or_its_orchestration() {
+async fn oversized_response_fails_its_activity_or_orchestration() {
     let bench = Bench::new().await;
     let ((mut worker, token), result) = (at_activity(&bench).await, "x".repeat(NO_MESSAGE));
     worker.answer_activity(&token, &result).await.expect("accepted");
@@ -78,7 +76,7 @@ async fn an_answer_that_is_more_than_a_message_fails_its_activity_or_its_orchest
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_activity_whose_answer_cannot_be_decoded_comes_again() {
+async fn undecodable_response_redelivers_the_activity() {
     let bench = Bench::new().await;
     let (mut worker, completion_token) = at_activity(&bench).await;
     let caused = |cause: Option<_>, _| {
@@ -94,7 +92,7 @@ async fn an_activity_whose_answer_cannot_be_decoded_comes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_activity_whose_answer_finds_no_room_comes_again() {
+async fn response_over_the_memory_budget_redelivers_the_activity() {
     let bench = Bench::with(Gateway::alone(""), Options { arriving_bytes_max: 1 << 20, ..OPTIONS }).await;
     let (mut worker, token) = at_activity(&bench).await;
     let refusal = worker.answer_activity(&token, &"x".repeat(1 << 20)).await.expect_err("there is no room");
@@ -106,12 +104,12 @@ async fn an_activity_whose_answer_finds_no_room_comes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_has_only_as_many_operations_as_fit_beside_its_entitys_state() {
+async fn batch_is_limited_to_the_operations_that_fit_with_the_entity_state() {
     let (bench, name) = (Bench::new().await, "n".repeat(1_000));
     let mut worker = bench.worker(everything()).await;
     signal(&bench, &["!"]).await;
     append(&mut worker, WORK_ITEM_BYTES_MAX - 20_000).await;
-    // All have come before another worker asks; this one may take the first along.
+    // All signals arrive before the next worker connects. This worker may already hold the first.
     drop(worker);
     signal(&bench, &[name.as_str(); 30]).await;
     let mut worker = bench.worker(everything()).await;

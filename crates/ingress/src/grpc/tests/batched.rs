@@ -1,4 +1,4 @@
-//! The worker stream of lists, by its generated client: the same work, the same answers.
+//! Tests the batched worker stream through its generated client.
 
 use outlast_proto::Keep;
 use outlast_proto::worker::worker_stream_client::WorkerStreamClient;
@@ -8,7 +8,7 @@ use tokio_stream::Stream;
 
 use super::*;
 
-/// A worker that answers by hand, in lists.
+/// A scripted worker on the batched stream.
 struct Lister {
     say: mpsc::Sender<FromWorker>,
     heard: Streaming<ToWorker>,
@@ -86,7 +86,7 @@ fn result(token: &str) -> proto::ActivityResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_of_answers_run_an_orchestration_to_its_end() {
+async fn batched_responses_complete_an_orchestration() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
@@ -100,7 +100,7 @@ async fn lists_of_answers_run_an_orchestration_to_its_end() {
     if let Work::OrchestratorRequest(request) = &last.0
         && request.new_events.len() == 2
     {
-        // The results came one by one: each has its turn.
+        // The results arrived separately, so each gets its own turn.
         worker.say(turn(&last.1, Vec::new())).await;
         last = worker.next().await;
     }
@@ -113,7 +113,7 @@ async fn lists_of_answers_run_an_orchestration_to_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_does_not_count_is_named_and_the_others_of_its_list_count() {
+async fn rejected_response_is_reported_and_the_rest_of_its_batch_applies() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
@@ -164,7 +164,7 @@ async fn a_message_may_mix_small_large_and_stale_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_streams_turn_goes_to_the_next_and_a_broken_one_is_told_why() {
+async fn lost_stream_redelivers_its_turn_and_invalid_stream_gets_an_error() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
@@ -191,12 +191,12 @@ async fn a_lost_streams_turn_goes_to_the_next_and_a_broken_one_is_told_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_takes_no_more_keeps_what_it_has_and_the_next_gets_the_rest() {
+async fn draining_worker_keeps_its_items_and_the_next_worker_gets_the_rest() {
     let bench = Bench::new().await;
     let mut leaving = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
     let (_, has) = leaving.next().await;
-    // Settled answers show that what stands before them was heard.
+    // A settled response shows that the earlier messages were received.
     leaving.say(FromWorker { ends: true, ..turn("nonsense", Vec::new()) }).await;
     leaving.all_settled().await;
     bench.start("b", "hello").await;
@@ -214,7 +214,7 @@ async fn a_worker_that_takes_no_more_keeps_what_it_has_and_the_next_gets_the_res
     bench.stop().await;
 }
 
-/// A turn as the worker got it: its past, and the time at which it began.
+/// Receives a turn, with its past events and start time.
 async fn next_turn(worker: &mut Lister) -> (proto::OrchestratorRequest, prost_types::Timestamp, String) {
     let (Work::OrchestratorRequest(request), token) = worker.next().await else { panic!("not a turn") };
     let began = request.new_events[0].timestamp.expect("the time of its OrchestratorStarted");
@@ -222,7 +222,7 @@ async fn next_turn(worker: &mut Lister) -> (proto::OrchestratorRequest, prost_ty
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_has_the_code_is_sent_what_is_new_and_the_past_if_it_asks_for_it() {
+async fn sticky_worker_gets_only_new_events_unless_it_requests_the_history() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
@@ -259,7 +259,7 @@ async fn a_worker_that_has_the_code_is_sent_what_is_new_and_the_past_if_it_asks_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_whose_message_finds_no_room_ends_and_its_work_goes_to_the_next() {
+async fn message_over_the_memory_budget_closes_the_stream_and_redelivers_its_work() {
     let options = Options { arriving_bytes_max: 1 << 20, ..OPTIONS };
     let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
     let answer = async |worker: &mut Lister, bytes| {
@@ -283,12 +283,12 @@ async fn a_stream_whose_message_finds_no_room_ends_and_its_work_goes_to_the_next
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_of_a_worker_that_reads_nothing_are_carried_out() {
+async fn responses_are_applied_while_the_worker_is_not_reading() {
     let bench = Bench::new().await;
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "n").await;
     let (_, token) = worker.next().await;
-    // More than its window takes.
+    // Exceeds the worker's flow control window.
     for number in 0..5 {
         let (instance_id, input) = (format!("large-{number}"), Some("x".repeat(1 << 20)));
         let start =
@@ -305,7 +305,7 @@ async fn answers_of_a_worker_that_reads_nothing_are_carried_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_stands_still_within_a_message_ends_and_its_work_goes_to_another() {
+async fn stream_stalled_mid_message_is_closed_and_its_work_redelivered() {
     use http_body_util::{BodyExt as _, StreamBody};
     use tokio_stream::StreamExt as _;
     use tonic::client::GrpcService as _;
@@ -326,7 +326,7 @@ async fn a_stream_that_stands_still_within_a_message_ends_and_its_work_goes_to_a
     let is_the_turn = |data: &bytes::Bytes| String::from_utf8_lossy(data).contains("order-17");
     while !heard.frame().await.expect("it goes on").expect("it lives").data_ref().is_some_and(is_the_turn) {}
 
-    // Silent for longer than the first, but between two messages.
+    // Idle for longer than the first stream, but between messages.
     let mut other = Lister::connect(&bench).await;
     say.send(opening.slice(..opening.len() - 1)).await.expect("it is read");
     let rest = heard.collect().await.expect("it ends in order");

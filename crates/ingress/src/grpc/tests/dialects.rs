@@ -1,14 +1,11 @@
-//! What workers of the SDKs do that the black-box tests cannot run, or not as exactly: answers in parts, histories read by
-//! the worker, sessions, answers without tokens.
-//!
-//! Not here: the messages' meaning. Only messages are imitated, so that what is sent is what an SDK
-//! would send.
+//! Tests SDK worker behaviour that the black-box tests cannot reproduce exactly: chunked responses, history streaming,
+//! sessions and responses without tokens. The tests send the messages that an SDK would send.
 
 use engine::partition::command::{Command, Rewind};
 
 use super::*;
 
-/// One part of a turn's answer, as Java and .NET send it.
+/// One chunk of a turn's response, as Java and .NET send it.
 #[expect(deprecated, reason = "the fields are marked so, and in use")]
 fn part(token: &str, index: i32, is_partial: bool) -> proto::OrchestratorResponse {
     let asked = task(&format!("part {index}"));
@@ -23,7 +20,7 @@ fn part(token: &str, index: i32, is_partial: bool) -> proto::OrchestratorRespons
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_broken_off_in_the_middle_is_given_again_from_its_first_part() {
+async fn interrupted_chunked_response_restarts_from_the_first_chunk() {
     let bench = Bench::new().await;
     let mut breaking = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -35,7 +32,7 @@ async fn an_answer_broken_off_in_the_middle_is_given_again_from_its_first_part()
     let mut worker = bench.worker(everything()).await;
     let (turn, token) = worker.turn().await;
     assert_eq!(turn.new_events.len(), 2);
-    // What came before the break is void: the parts begin again.
+    // Chunks from before the interruption are discarded.
     let skipping = worker.client.complete_orchestrator_task(part(&token, 2, false)).await;
     assert_eq!(skipping.expect_err("parts are missing").code(), Code::InvalidArgument);
     let (_, token) = worker.turn().await;
@@ -52,7 +49,7 @@ async fn an_answer_broken_off_in_the_middle_is_given_again_from_its_first_part()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_can_reads_a_long_history_itself() {
+async fn capable_worker_streams_a_long_history() {
     let bench = Bench::new().await;
     let streaming = proto::GetWorkItemsRequest {
         capabilities: vec![proto::WorkerCapability::HistoryStreaming as i32],
@@ -102,7 +99,7 @@ async fn a_worker_that_can_reads_a_long_history_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_has_lost_the_history_is_given_it_whole() {
+async fn worker_that_lost_the_history_receives_all_of_it() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -122,7 +119,7 @@ async fn a_worker_that_has_lost_the_history_is_given_it_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_without_a_token_is_refused_in_words_and_the_turn_goes_to_another() {
+async fn response_without_a_token_is_rejected_and_the_turn_redelivered() {
     let bench = Bench::new().await;
     let mut old = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -140,7 +137,7 @@ async fn an_answer_without_a_token_is_refused_in_words_and_the_turn_goes_to_anot
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_that_a_worker_rejects_waits_longer_each_time_and_is_told() {
+async fn rejected_version_is_reported_and_redelivered_with_backoff() {
     let bench = Bench::new().await;
     let mut old = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -161,7 +158,7 @@ async fn a_version_that_a_worker_rejects_waits_longer_each_time_and_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_program_has_not_registered_another_does() {
+async fn unregistered_task_goes_to_another_worker() {
     let bench = Bench::new().await;
     let mut other = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -208,7 +205,7 @@ fn trace(n: u8) -> proto::TraceContext {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn trace_contexts_and_spans_come_back_as_they_were() {
+async fn trace_contexts_and_spans_round_trip() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     let start = proto::CreateInstanceRequest {
@@ -252,7 +249,7 @@ async fn trace_contexts_and_spans_come_back_as_they_were() {
     bench.stop().await;
 }
 
-/// A worker comes that asks for a form of entities' batches.
+/// Connects a worker that requests the given entity batch form.
 async fn asking_for(bench: &Bench, form: &str, agent: &str) -> Result<Worker, Status> {
     let mut request = Request::new(everything());
     request.metadata_mut().insert("outlast-entity-request", form.parse().expect("a header"));
@@ -317,7 +314,7 @@ async fn trace_contexts_of_signals_reach_a_worker_that_asks_for_the_older_form()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_in_dotnet_never_gets_the_older_form_and_nobody_an_unknown_one() {
+async fn dotnet_worker_never_gets_the_older_form_and_unknown_forms_are_rejected() {
     let bench = Bench::new().await;
     let refused = asking_for(&bench, "v3", "any").await.err().map(|status| status.code());
     assert_eq!(refused, Some(Code::InvalidArgument));
@@ -385,7 +382,7 @@ fn by_java<T>(message: T) -> Request<T> {
     request
 }
 
-/// A stream as the published Java SDK opens it. What it sends back of its items is in their instance's id.
+/// Opens a stream like the published Java SDK, which echoes only an item's instance id.
 async fn in_java(bench: &Bench) -> Worker {
     let items =
         bench.client.clone().get_work_items(by_java(everything())).await.expect("a stream").into_inner();
@@ -393,7 +390,7 @@ async fn in_java(bench: &Bench) -> Worker {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_in_java_answers_by_the_instances_id_as_exactly_as_others_by_a_token() {
+async fn java_worker_identifies_a_delivery_by_the_echoed_instance_id() {
     let bench = Bench::new().await;
     let mut java = in_java(&bench).await;
     bench.start("a", "hello").await;
@@ -413,7 +410,7 @@ async fn a_worker_in_java_answers_by_the_instances_id_as_exactly_as_others_by_a_
     let answer = proto::ActivityResponse { instance_id, result: Some("1".into()), ..Default::default() };
     java.client.complete_activity_task(by_java(answer.clone())).await.expect("taken");
     let (second, _) = java.turn().await;
-    // It is told of no refusal: it would leave its stream open and read it no further.
+    // Rejections are not reported: the SDK would stop reading its stream without closing it.
     java.client.complete_orchestrator_task(response(&turn.instance_id, done("0"))).await.expect("heard");
     java.client.complete_orchestrator_task(response(&second.instance_id, done("1"))).await.expect("taken");
     assert_eq!(bench.wait("a").await.output.as_deref(), Some("1"), "the first answer was to an earlier turn");

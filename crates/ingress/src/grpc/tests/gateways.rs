@@ -1,6 +1,6 @@
-//! Clients and workers of a node that has no replica: everything goes through another.
+//! Tests clients and workers of a node that has no replicas and forwards everything.
 //!
-//! Node 1 has all replicas, node 2 none. Not here: several nodes that lead.
+//! Node 1 has all replicas, and node 2 has none.
 
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::{Command, CompleteActivity};
@@ -48,7 +48,7 @@ impl Two {
         self.cable.cut(LEADER, GATEWAY);
     }
 
-    /// Waits for an item that is handed out after a pause.
+    /// Waits for an item that is redelivered after a backoff.
     async fn again<T>(&self, item: impl Future<Output = T>) -> T {
         let (node, mut often) = (&self.leader.node, tokio::time::interval(Duration::from_millis(20)));
         let ticks = async {
@@ -73,7 +73,7 @@ impl Two {
     }
 }
 
-/// A later frame is heard after what has been said before.
+/// Waits for completion. Frames are ordered, so earlier ones have arrived by then.
 async fn ends(bench: &Bench, id: &str) -> proto::OrchestrationState {
     tokio::time::timeout(Duration::from_secs(60), bench.wait(id)).await.expect("somebody is told")
 }
@@ -119,7 +119,7 @@ async fn clients_and_workers_of_a_node_without_replicas_are_served_through_anoth
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_at_a_gateway_is_told_when_the_end_comes() {
+async fn wait_through_a_gateway_returns_on_completion() {
     let two = Two::new().await;
     two.leader.start("a", "hello").await;
     let hub = two.leader.node.hub("default").await.expect("the hub");
@@ -144,7 +144,7 @@ async fn who_waits_at_a_gateway_is_told_when_the_end_comes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn items_of_a_gateways_worker_are_handed_out_again_when_its_session_ends() {
+async fn gateway_worker_items_are_redelivered_when_the_session_ends() {
     let two = Two::new().await;
     let mut worker = two.gateway.worker(everything()).await;
     two.gateway.start("a", "hello").await;
@@ -165,7 +165,7 @@ async fn items_of_a_gateways_worker_are_handed_out_again_when_its_session_ends()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_given_back_through_a_node_that_hears_no_leader_is_handed_out_again_when_it_does() {
+async fn item_abandoned_while_the_leader_is_unreachable_is_redelivered_on_reconnect() {
     let two = Two::new().await;
     let mut worker = two.leader.worker(everything()).await;
     two.gateway.start("a", "hello").await;
@@ -186,7 +186,7 @@ async fn what_is_given_back_through_a_node_that_hears_no_leader_is_handed_out_ag
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_whose_large_text_never_arrives_is_asked_for_again() {
+async fn response_whose_large_payload_is_lost_causes_redelivery() {
     let two = Two::new().await;
     let mut worker = two.gateway.worker(everything()).await;
     two.gateway.start("a", "hello").await;
@@ -211,7 +211,7 @@ async fn an_answer_whose_large_text_never_arrives_is_asked_for_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_came_while_the_leader_had_its_hub_closed_has_work_when_it_is_open() {
+async fn worker_that_connects_while_the_leaders_hub_is_closed_gets_work_once_it_opens() {
     let two = Two::new().await;
     let hub = two.leader.node.hub("default").await.expect("a hub");
     hub.dispatch().close();
@@ -225,7 +225,7 @@ async fn a_worker_that_came_while_the_leader_had_its_hub_closed_has_work_when_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_whose_session_ends_are_made_again_and_count_once() {
+async fn calls_are_retried_after_session_loss_and_applied_once() {
     let two = Two::new().await;
     let mut worker = two.gateway.worker(everything()).await;
     two.gateway.start("a", "hello").await;
@@ -258,7 +258,8 @@ async fn calls_whose_session_ends_are_made_again_and_count_once() {
         };
         if turn.instance_id == "a" {
             assert_eq!(turn.new_events.iter().filter(is_event).count(), 1, "{turn:?}");
-            // The first turn may have been handed out again before its answer was repeated: that answer counts.
+            // The first turn may have been redelivered before its response was retried. That response is still
+            // accepted.
             if worker.answer(&token, vec![done("1")]).await.is_ok() {
                 break;
             }
@@ -268,7 +269,7 @@ async fn calls_whose_session_ends_are_made_again_and_count_once() {
     two.stop().await;
 }
 
-/// A request that is queued where nobody can carry it out.
+/// A request that may be queued if no leader is reachable.
 fn queueable<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("outlast-when-unreachable", "queue".parse().expect("a value"));
@@ -276,7 +277,7 @@ fn queueable<T>(message: T) -> Request<T> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_that_are_queued_arrive_once_and_in_order_also_when_one_had_arrived() {
+async fn queued_events_arrive_once_and_in_order_even_if_one_was_already_applied() {
     let two = Two::new().await;
     two.gateway.start("a", "hello").await;
     let raise = |name: &str| {
@@ -332,7 +333,7 @@ async fn events_that_are_queued_arrive_once_and_in_order_also_when_one_had_arriv
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_nobody_would_know_again_is_unknown_when_its_session_ends() {
+async fn call_without_deduplication_has_an_unknown_outcome_after_session_loss() {
     let two = Two::new().await;
     two.cable.swallow_outcomes(true);
     let node = Arc::clone(&two.gateway.node);

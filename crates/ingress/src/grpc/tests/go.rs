@@ -1,10 +1,10 @@
-//! Workers that know of no completion tokens: what they send back says all the same what it answers.
+//! Tests that responses without completion tokens still identify their work item.
 //!
 //! Only messages are imitated, as Microsoft's Go SDK sends them; the SDK itself runs in the black-box tests.
 
 use super::*;
 
-/// A worker as that SDK opens it.
+/// Connects a worker like that SDK.
 async fn unaware(bench: &Bench) -> Worker {
     let mut request = Request::new(everything());
     request.metadata_mut().insert("user-agent", "grpc-go/1.56.3".parse().expect("a header"));
@@ -12,7 +12,7 @@ async fn unaware(bench: &Bench) -> Worker {
     Worker { client: bench.client.clone(), items }
 }
 
-/// What that SDK answers to a turn: it repeats what a termination says, and has no field for tokens.
+/// That SDK's response to a turn: it echoes a termination's text and has no token field.
 fn answer(turn: &proto::OrchestratorRequest, mut asked: Vec<Asked>) -> proto::OrchestratorResponse {
     use proto::history_event::EventType;
     for event in turn.past_events.iter().chain(&turn.new_events) {
@@ -42,7 +42,7 @@ fn result(activity: &proto::ActivityRequest, result: &str) -> proto::ActivityRes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_knows_of_no_tokens_says_what_it_answers() {
+async fn tokenless_response_identifies_its_work_item() {
     let bench = Bench::new().await;
     let mut go = unaware(&bench).await;
     bench.start("a", "hello").await;
@@ -60,7 +60,7 @@ async fn a_worker_that_knows_of_no_tokens_says_what_it_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_termination_that_somebody_asked_for_is_told_from_the_servers_own() {
+async fn requested_termination_is_distinguished_from_the_synthetic_one() {
     let bench = Bench::new().await;
     let mut go = unaware(&bench).await;
     bench.start("a", "hello").await;
@@ -81,12 +81,12 @@ async fn a_termination_that_somebody_asked_for_is_told_from_the_servers_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_tokens_too_an_answer_counts_for_the_delivery_that_it_is_for() {
+async fn tokenless_response_applies_to_its_own_delivery() {
     let bench = Bench::new().await;
     let mut go = unaware(&bench).await;
     bench.start("a", "hello").await;
     let (first, _) = go.turn().await;
-    // Only the stream is lost: the worker goes on with the turn, and is handed it again with an event more.
+    // Only the stream is lost. The worker continues the turn, which is also redelivered with one more event.
     go.items = unaware(&bench).await.items;
     let event = proto::RaiseEventRequest { instance_id: "a".into(), name: "go".into(), ..Default::default() };
     go.client.raise_event(event).await.expect("kept");
@@ -94,7 +94,7 @@ async fn without_tokens_too_an_answer_counts_for_the_delivery_that_it_is_for() {
     go.client.complete_orchestrator_task(answer(&first, vec![task("pay")])).await.expect("taken");
     let late = go.client.complete_orchestrator_task(answer(&second, vec![done("1")])).await;
     assert_eq!(late.expect_err("another answer has counted").code(), Code::NotFound);
-    // The event was not seen by the answer that counted, so it comes again.
+    // The accepted response did not cover the event, so it is redelivered.
     let mut seen = false;
     while !seen {
         match go.next().await.0 {
@@ -111,7 +111,7 @@ async fn without_tokens_too_an_answer_counts_for_the_delivery_that_it_is_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_repeats_nothing_never_counts_and_what_it_says_is_told() {
+async fn response_without_an_echo_is_rejected_and_its_failure_reported() {
     let bench = Bench::new().await;
     let mut go = unaware(&bench).await;
     bench.start("a", "hello").await;
@@ -139,7 +139,7 @@ async fn an_answer_that_repeats_nothing_never_counts_and_what_it_says_is_told() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_worker_without_tokens_cannot_do_goes_to_another() {
+async fn work_unsupported_by_a_tokenless_worker_is_redelivered() {
     let bench = Bench::new().await;
     let mut go = unaware(&bench).await;
     bench.start("a", "hello").await;
@@ -153,7 +153,7 @@ async fn what_a_worker_without_tokens_cannot_do_goes_to_another() {
         }),
         ..Default::default()
     });
-    // It looks at nothing behind the start, so it repeats nothing.
+    // The SDK reads no events after the start, so it echoes nothing.
     let nothing = proto::OrchestratorRequest { instance_id: turn.instance_id, ..Default::default() };
     go.client.complete_orchestrator_task(answer(&nothing, vec![lacks])).await.expect("heard");
     let signal = proto::SignalEntityRequest {

@@ -1,6 +1,6 @@
-//! What is just within a limit and just beyond it, and what is odd and allowed.
+//! Tests the boundaries of limits, and unusual but valid input.
 //!
-//! Not here: limits of single fields (`check`) and of a turn's answer (`workers::turn`).
+//! Field limits are tested in `check`, and turn limits in `workers::turn`.
 
 use super::*;
 use engine::limits::{INSTANCE_ID_CHARS_MAX, NAME_BYTES_MAX, TAGS_MAX, VALUE_BYTES_MAX};
@@ -15,7 +15,7 @@ pub(super) fn code_of(refused: &Status) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_limit_takes_its_last_and_refuses_the_next_with_a_code() {
+async fn each_limit_accepts_its_maximum_and_rejects_more_with_a_code() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let sized = |part: &str, over: usize| {
@@ -47,7 +47,7 @@ async fn each_limit_takes_its_last_and_refuses_the_next_with_a_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_empty_and_what_is_not_there_stay_apart() {
+async fn empty_and_absent_values_stay_distinct() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     let mut client = bench.client.clone();
@@ -82,7 +82,7 @@ async fn what_is_empty_and_what_is_not_there_stay_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failure_with_causes_and_properties_comes_through_whole() {
+async fn failure_keeps_its_causes_and_properties() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -187,7 +187,7 @@ async fn a_start_without_an_id_gives_the_same_instance_to_the_same_idempotency_k
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_idempotency_key_at_another_call_or_instance_is_another_wish() {
+async fn idempotency_key_is_scoped_to_method_and_instance() {
     fn keyed<T>(message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert("idempotency-key", "order-17".parse().expect("a header"));
@@ -230,7 +230,7 @@ async fn another_event_with_the_key_of_an_earlier_one_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_purge_stops_at_its_time_and_goes_on_when_it_is_asked_again() {
+async fn purge_stops_at_its_timeout_and_continues_when_repeated() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     for number in 0..150 {
@@ -265,7 +265,7 @@ async fn a_purge_stops_at_its_time_and_goes_on_when_it_is_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn few_among_many_are_listed_page_by_page_each_once() {
+async fn sparse_matches_are_each_listed_once_across_pages() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let mut worker = bench.worker(everything()).await;
@@ -300,7 +300,7 @@ async fn few_among_many_are_listed_page_by_page_each_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_workers_streams_are_open_and_the_next_is_refused() {
+async fn worker_streams_are_limited_to_ten_thousand() {
     let bench = Bench::new().await;
     let mut streams = Vec::new();
     for _ in 0..10_000 {
@@ -308,7 +308,7 @@ async fn ten_thousand_workers_streams_are_open_and_the_next_is_refused() {
     }
     let refused = Bench::refusal(bench.client.clone().get_work_items(everything())).await;
     assert_eq!((refused.code(), code_of(&refused)), (Code::ResourceExhausted, "OL-3011"));
-    // The rest of the node goes on.
+    // The node still serves other calls.
     bench.start("a", "n").await;
     drop(streams);
     bench.stop().await;
@@ -325,7 +325,7 @@ async fn half_open(channel: Channel, path: &'static str) -> Status {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_calls_whose_message_never_comes_are_ended_and_hold_up_nobody() {
+async fn ten_thousand_stalled_calls_time_out_without_blocking_others() {
     let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
     let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
     let mut silent = tokio::task::JoinSet::new();
@@ -360,7 +360,7 @@ async fn a_wait_ends_with_its_hub() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_is_crowded_with_empty_messages_is_not_decoded() {
+async fn response_with_too_many_empty_messages_is_not_decoded() {
     let bench = Bench::new().await;
     let list = prost_types::ListValue { values: vec![prost_types::Value::default(); 600_000] };
     let value = prost_types::Value { kind: Some(prost_types::value::Kind::ListValue(list)) };

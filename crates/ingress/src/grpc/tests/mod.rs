@@ -1,6 +1,6 @@
-//! The whole way of a call: a generated client, a real node on a simulated disk, and back.
+//! End-to-end gRPC tests with a generated client and a real node on a simulated disk.
 //!
-//! Not here: what the engine decides (its own transcripts) and the SDKs' ways (black-box tests).
+//! Engine semantics have their own transcript tests, and real SDKs run in the black-box tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Bench {
         Self::among(server::peers::gateway::Gateway::alone("")).await
     }
 
-    /// As a node that others reach by `gateway`.
+    /// Starts a node that peers reach through `gateway`.
     async fn among(gateway: Arc<server::peers::gateway::Gateway>) -> Self {
         Self::with(gateway, OPTIONS).await
     }
@@ -138,7 +138,7 @@ impl Bench {
     }
 }
 
-/// Tells dispatch the time, as a whole server does, until the node is gone.
+/// Ticks dispatch, as a full server does, until the node is dropped.
 fn tick(node: &Arc<Node>) {
     let node = Arc::downgrade(node);
     tokio::spawn(async move {
@@ -153,7 +153,7 @@ fn tick(node: &Arc<Node>) {
     });
 }
 
-/// A worker that answers by hand.
+/// A scripted worker.
 struct Worker {
     client: Client,
     items: Streaming<proto::WorkItem>,
@@ -222,7 +222,7 @@ fn on_hub<T>(hub: &'static str, message: T) -> Request<T> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_orchestration_with_an_activity_runs_to_its_end() {
+async fn orchestration_with_an_activity_completes() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -258,7 +258,7 @@ async fn an_orchestration_with_an_activity_runs_to_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_workers_turn_goes_to_another_and_its_late_answer_counts_once() {
+async fn dead_workers_turn_is_redelivered_and_its_late_response_applies_once() {
     let bench = Bench::new().await;
     let mut dying = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -277,7 +277,7 @@ async fn a_dead_workers_turn_goes_to_another_and_its_late_answer_counts_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_in_parts_is_applied_with_its_last_part() {
+async fn chunked_response_is_applied_with_its_last_chunk() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;
@@ -304,7 +304,7 @@ async fn an_answer_in_parts_is_applied_with_its_last_part() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_malformed_unknown_or_too_large_is_refused_with_its_code() {
+async fn malformed_unknown_and_oversized_requests_are_rejected_with_codes() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let start = |id: &str, name: &str| proto::CreateInstanceRequest {
@@ -351,7 +351,7 @@ async fn what_is_malformed_unknown_or_too_large_is_refused_with_its_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wait_is_answered_when_the_instance_comes_and_ends() {
+async fn wait_for_a_missing_instance_returns_once_it_completes() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let wait = tokio::spawn(async move {
@@ -369,7 +369,7 @@ async fn a_wait_is_answered_when_the_instance_comes_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_many_use_first_at_once_is_there_for_all_of_them() {
+async fn concurrent_first_uses_of_a_hub_all_succeed() {
     let bench = Bench::new().await;
     let calls: Vec<_> = (0..16)
         .map(|_| {
@@ -384,7 +384,7 @@ async fn a_hub_that_many_use_first_at_once_is_there_for_all_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_whose_deletion_nobody_waits_for_is_closed_all_the_same() {
+async fn hub_is_closed_even_if_the_delete_call_is_cancelled() {
     let bench = Bench::new().await;
     bench.client.clone().hello(on_hub("old", ())).await.expect("the hub is there");
     assert!(bench.node.delete_hub("old", "ann").now_or_never().is_none(), "the catalog is asked");
@@ -474,7 +474,7 @@ async fn ended_instances_are_listed_by_time_and_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_page_of_ended_instances_is_empty_while_more_is_to_come() {
+async fn only_the_last_page_of_finished_instances_can_be_empty() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     for id in (0..200).map(|number| format!("a{number}")) {
@@ -493,7 +493,7 @@ async fn no_page_of_ended_instances_is_empty_while_more_is_to_come() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn instances_are_ended_without_their_workers_and_those_that_cannot_be_are_named() {
+async fn forced_termination_needs_no_worker_and_lists_its_failures() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     for (id, asked) in [("done", done("1")), ("busy", task("slow"))] {
@@ -520,7 +520,7 @@ async fn instances_are_ended_without_their_workers_and_those_that_cannot_be_are_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_history_is_streamed_as_people_see_it() {
+async fn history_is_streamed_in_the_client_form() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let mut worker = bench.worker(everything()).await;
@@ -563,7 +563,7 @@ async fn a_draining_server_ends_streams_as_unavailable_and_still_takes_answers()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_activity_and_an_entitys_batch_that_are_given_back_come_again() {
+async fn abandoned_activity_and_entity_batch_are_redelivered() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;

@@ -1,6 +1,4 @@
-//! A hub is handed over to an app, and workers of others come.
-//!
-//! Not here: whose workers the board hands what (`dispatch`).
+//! Tests workers of non-owner apps after a hub is handed over to an app.
 
 use engine::catalog::{Command, Lease, LeasePolicy, MoveLease, OtherApps, SetLeasePolicy};
 use server::node::Hub;
@@ -9,7 +7,7 @@ use server::observe::codes;
 
 use super::*;
 
-/// A worker comes that says its app, or none.
+/// Connects a worker that declares `app`, or no app.
 async fn come(bench: &Bench, app: &str) -> Result<Worker, Status> {
     let mut request = Request::new(everything());
     if !app.is_empty() {
@@ -51,12 +49,12 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     assert_eq!(come(&bench, "my shop").await.err().expect("no name").code(), Code::InvalidArgument);
     assert_eq!(hub.strangers().lately(bench.node.platform().clock.monotonic()).len(), 2);
 
-    // What the stranger had does not count, and is the owner's to do.
+    // The non-owner's delivery is void, and the item goes to the owner.
     let mut own = come(&bench, "shop").await.expect("it is the app's");
     let (_, token) = own.turn().await;
     assert!(unnamed.answer(&early, vec![done("\"stolen\"")]).await.is_err());
     own.answer(&token, vec![done("\"out\"")]).await.expect("accepted");
-    // Now that it has nothing to lose, who was there before is told why it gets nothing.
+    // The earlier worker now holds no items, so it is disconnected with the reason.
     let ended = tokio::time::timeout(Duration::from_secs(60), unnamed.items.message()).await.expect("soon");
     let told = ended.expect_err("it may be here no more");
     assert_eq!(told.code(), Code::FailedPrecondition);

@@ -1,6 +1,6 @@
-//! Values that are held apart, as workers and clients see them: not at all.
+//! Tests that separate storage of large payloads is invisible to workers and clients.
 //!
-//! Not here: how they are held (`engine`), and values of several MiB with the published SDKs (`outlast`).
+//! The `outlast` crate tests values of several MiB with the published SDKs.
 
 use super::*;
 use engine::id::InstanceId;
@@ -69,7 +69,7 @@ async fn large_values_reach_workers_and_clients_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_text_like_a_reference_is_kept_as_a_value_and_refused_as_a_name() {
+async fn text_resembling_a_reference_is_a_valid_value_but_an_invalid_name() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let secret = "s".repeat(100_000);
@@ -89,7 +89,7 @@ async fn a_text_like_a_reference_is_kept_as_a_value_and_refused_as_a_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_short_texts_like_references_do_not_take_a_commit_each() {
+async fn short_texts_resembling_references_do_not_each_need_a_commit() {
     const COUNT: u64 = 600;
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
@@ -115,7 +115,7 @@ async fn many_short_texts_like_references_do_not_take_a_commit_each() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_that_together_are_more_than_a_work_item_hold_the_instance_with_the_reason() {
+async fn values_exceeding_the_work_item_limit_block_the_instance_with_a_reason() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
     let mut client = bench.client.clone();

@@ -1,11 +1,9 @@
-//! What is asked of the server as a whole: to wipe a hub, whether it is healthy, and what it speaks.
-//!
-//! Not here: the ways of instances and workers (`tests`).
+//! Tests server-level calls: recreating a hub, health and reflection.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
+async fn hubs_are_isolated_and_can_be_recreated() {
     let bench = Bench::new().await;
     let mut client = bench.client.clone();
     let start =
@@ -25,7 +23,7 @@ async fn hubs_are_apart_and_can_be_wiped_for_a_test() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
+async fn rejected_recreation_leaves_the_hub_unchanged() {
     use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetClusterSettings};
     use server::node::access::audited;
 
@@ -66,7 +64,7 @@ async fn a_hub_that_may_not_be_wiped_stays_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
+async fn health_reports_shutdown_and_reflection_lists_the_service() {
     use tonic_health::pb as health;
     use tonic_reflection::pb::v1 as reflection;
 
@@ -91,7 +89,7 @@ async fn health_says_when_the_server_stops_and_reflection_names_its_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_leader_has_is_never_too_old() {
+async fn leader_satisfies_any_staleness_bound() {
     let bench = Bench::new().await;
     bench.start("a", "n").await;
     for age_max in ["any", "30s", "0ms"] {
@@ -106,7 +104,7 @@ async fn what_a_leader_has_is_never_too_old() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn filters_take_no_more_memory_than_their_hub_has_for_them() {
+async fn worker_filters_stay_within_the_hubs_memory_budget() {
     let bench = Bench::new().await;
     let connect = async |name: String| {
         let entities = vec![proto::EntityFilter { name }];

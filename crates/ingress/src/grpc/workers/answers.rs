@@ -24,11 +24,11 @@ use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::status;
 
-/// Of what a worker said, so much stands in a refusal, which travels in a header.
+/// Maximum length of worker text quoted in a status, which is sent in a header.
 pub(super) const SAID_CHARS_MAX: usize = 1_000;
-/// First edition in which the id reuse policy covers sub-orchestrations.
+/// First cluster version in which the id reuse policy covers sub-orchestrations.
 const CHILD_REUSE_SINCE: u32 = 5;
-/// First edition that stores the versions and patches of Dapr orchestrations.
+/// First cluster version that stores the versions and patches of Dapr orchestrations.
 const PATCHES_SINCE: u32 = 5;
 
 /// An activity's outcome.
@@ -42,7 +42,7 @@ pub(in crate::grpc) async fn complete_activity(
     told(&call, &hub, settled)
 }
 
-/// Brings an activity's outcome to its partition; returns once it is durable. `site`: its worker's.
+/// Sends an activity's outcome to its partition, and returns once it is durable. `site` is the worker's.
 pub(super) fn settle_activity(
     hub: &Hub,
     mut answer: ActivityAnswer,
@@ -52,10 +52,10 @@ pub(super) fn settle_activity(
     settle(hub, check_activity(hub, &signed, answer, site))
 }
 
-/// What an answer comes to; `None`: nothing that its partition has to hear.
+/// A validated response; `None` if there is no command for the partition.
 pub(super) type Checked = Result<Option<(Token, Box<Command>)>, Status>;
 
-/// Apart from the checks, so that who waits for the commit keeps no room for the answer.
+/// Separate from validation, so that the future awaiting the commit reserves no space for the response.
 async fn settle(hub: &Hub, checked: Checked) -> Result<(), Status> {
     let Some((token, command)) = checked? else { return Ok(()) };
     answer_with(hub, &token, command).await
@@ -90,7 +90,7 @@ pub(super) fn check_activity(hub: &Hub, signed: &str, answer: ActivityAnswer, si
     Ok(Some((token, command)))
 }
 
-/// A result that cannot be kept is a failure of the activity: doing it again would not make it smaller.
+/// A result that cannot be stored fails the activity, since a retry would not make it smaller.
 fn outcome(answer: ActivityAnswer) -> (Option<String>, Option<FailureDetails>) {
     let bytes = answer.result.as_ref().map_or(0, String::len);
     match answer.failure {
@@ -107,7 +107,7 @@ fn outcome(answer: ActivityAnswer) -> (Option<String>, Option<FailureDetails>) {
     }
 }
 
-/// A turn's answer, or a part of it.
+/// Handles a turn's response, or one chunk of it.
 pub(in crate::grpc) async fn complete_turn(
     call: Call,
     mut answer: TurnAnswer,
@@ -116,7 +116,7 @@ pub(in crate::grpc) async fn complete_turn(
     tokenless::put_token_back(&hub, &mut answer);
     go::find_in_turn(&hub, &call.latest, &mut answer);
     match settle_turn(&call.shared, &hub, answer).await {
-        // From 1.13 on it ends its stream when a turn is refused, and every activity that it is doing would run again.
+        // Since 1.13, the SDK closes its stream when a turn is rejected, which would rerun all its running activities.
         Err(why) if call.is_python() && status::is_stale(&why) => Ok(proto::CompleteTaskResponse {}),
         settled => told(&call, &hub, settled),
     }
@@ -131,8 +131,7 @@ pub(super) fn told(
     told.map(|()| proto::CompleteTaskResponse {})
 }
 
-/// Brings a turn's answer to its partition; returns once it is durable, or kept until its other parts
-/// are there.
+/// Sends a turn's response to its partition. Returns once it is durable, or buffered if more chunks follow.
 pub(super) fn settle_turn(
     shared: &Shared,
     hub: &Hub,
@@ -192,8 +191,8 @@ pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnA
     Ok(Some((token, command)))
 }
 
-/// An answer that does not say what it answers: the turn goes to another worker. What the worker says of a failure
-/// would be lost, so it is told.
+/// Rejects a response without a token and redelivers the turn. Any failure in it is reported, since it would otherwise
+/// be lost.
 fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
     if let Ok(instance) = InstanceId::parse(&answer.instance) {
         hub.unnamed(&instance);
@@ -207,7 +206,7 @@ fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
     invalid(&told)
 }
 
-/// The whole answer and its size, once its last part is there.
+/// The complete response and its size, once the last chunk has arrived.
 fn whole(
     parts: &Parts,
     hub: &Hub,
@@ -217,7 +216,7 @@ fn whole(
     let bytes = answer.encoded_len();
     let hand_out = (token.epoch, token.hand_out);
     let of = PartOf { hub: hub.id(), work: token.work(), hand_out };
-    // A last part whose first ones are not there is no whole answer: they were lost on our side.
+    // A last chunk without its predecessors is incomplete: the server has lost them.
     let is_first = answer.chunk_index.unwrap_or(0) == 0;
     if is_first && !answer.is_partial && !parts.has(&of) {
         return Ok(Some((answer, bytes)));
@@ -230,14 +229,13 @@ fn whole(
     }
 }
 
-/// An answer that cannot be used: the work goes to another worker, or to this one again.
+/// Rejects an unusable response and redelivers its work item, possibly to the same worker.
 pub(super) fn give_up(hub: &Hub, token: &Token, why: &str) -> Status {
     tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), instance = %token.instance, why, "invalid worker response");
     hub.spoilt(token);
     status::invalid(&codes::TURN_INVALID, format!("invalid response: {why}"))
 }
 
-/// Takes an activity back.
 pub(in crate::grpc) async fn abandon_activity(
     call: Call,
     request: proto::AbandonActivityTaskRequest,
@@ -246,7 +244,6 @@ pub(in crate::grpc) async fn abandon_activity(
     Ok(proto::AbandonActivityTaskResponse {})
 }
 
-/// Takes a turn back.
 pub(in crate::grpc) async fn abandon_turn(
     call: Call,
     request: proto::AbandonOrchestrationTaskRequest,
@@ -260,7 +257,7 @@ pub(super) async fn abandon(call: &Call, text: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Takes an item back. A token that means nothing to us is as good as given back already.
+/// Abandons a work item. An unknown token counts as already abandoned.
 pub(super) fn give_back(hub: &Hub, text: &str) {
     if let Ok(token) = hub.dispatch().token(text) {
         hub.abandoned(&token);
@@ -275,7 +272,7 @@ pub(super) fn token(hub: &Hub, text: &str) -> Result<Token, Status> {
     Ok(token)
 }
 
-/// A worker that mixes up its items is told so, before the wrong instance is answered for.
+/// Rejects a response whose token is for another instance, so that it is not applied to the wrong one.
 fn same_instance(token: &Token, named: &str) -> Result<(), Status> {
     if named.is_empty() || named == token.instance.as_str() {
         return Ok(());

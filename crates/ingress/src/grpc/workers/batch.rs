@@ -40,7 +40,7 @@ pub(in crate::grpc) async fn complete(
     super::answers::told(&call, &hub, settled)
 }
 
-/// Brings a batch's outcome to its partition; returns once it is durable.
+/// Sends a batch's outcome to its partition, and returns once it is durable.
 pub(super) async fn settle(
     shared: &Shared,
     hub: &Hub,
@@ -57,7 +57,7 @@ pub(super) async fn settle(
         return Ok(());
     }
     if count == 0 || answer.requires_state || answer.failure_details.is_some() {
-        // Nothing was done: another worker may do better, or this one later.
+        // The batch had no effect, and may succeed on redelivery.
         if let Some(failure) = &answer.failure_details {
             let why = &failure.error_message;
             tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, why, "a worker failed to run an entity batch");
@@ -84,7 +84,7 @@ fn check_targets(edition: u32, batch: CompleteEntityBatch) -> Result<CompleteEnt
     Ok(batch)
 }
 
-/// Nothing of a batch's answer can be kept.
+/// Handles a batch whose response cannot be stored.
 pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
     let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
     if let (_, count @ 2..) = handed_out(token)? {
@@ -94,9 +94,9 @@ pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) 
             &format!("{why}; its {count} operations will be redelivered in smaller batches"),
         ));
     }
-    // Of a signal's failure nobody else hears.
+    // A signal has no caller to receive the failure.
     tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), entity = %token.instance, why, "entity operation failed");
-    // It may quote what was too long.
+    // The failure may quote the oversized input.
     turn::fit(&mut failure);
     let results = vec![OperationResult { output: None, failure: Some(failure) }];
     bring(hub, token, CompleteEntityBatch { results, keeps_state: true, ..CompleteEntityBatch::default() })
@@ -116,7 +116,7 @@ async fn bring(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result
     answer_with(hub, token, Box::new(Command::CompleteEntityBatch(command))).await
 }
 
-/// The number of a token's batch, and how many operations it had.
+/// The batch number and operation count in a token.
 fn handed_out(token: &Token) -> Result<(u64, u32), Status> {
     let Task::Batch { turn, delivered } = token.task else {
         return Err(status::invalid(
@@ -127,7 +127,6 @@ fn handed_out(token: &Token) -> Result<(u64, u32), Status> {
     Ok((turn, delivered))
 }
 
-/// Takes a batch back.
 pub(in crate::grpc) async fn abandon(
     call: Call,
     request: proto::AbandonEntityTaskRequest,
@@ -136,7 +135,7 @@ pub(in crate::grpc) async fn abandon(
     Ok(proto::AbandonEntityTaskResponse {})
 }
 
-/// The answer as it is kept, or why it cannot be.
+/// Converts a response to its stored form, or returns why it cannot be stored.
 fn kept(
     answer: proto::EntityBatchResult,
     reuse: IdReusePolicy,
@@ -149,7 +148,7 @@ fn kept(
     })
 }
 
-/// What the operations asked for, or why the answer cannot be kept.
+/// Validates and converts the operations' actions.
 fn actions(
     answer: &proto::EntityBatchResult,
     reuse: IdReusePolicy,
@@ -163,12 +162,12 @@ fn actions(
         )));
     }
     turn::value("the entity's state", answer.entity_state.as_deref())?;
-    // Of the answer, so that an answer that is given twice asks for the same.
+    // Derived from the token, so that a repeated response produces the same ids.
     let id = |number: usize| hex::id_of(format!("{} {number}", answer.completion_token).as_bytes());
     answer.actions.iter().enumerate().map(|(number, it)| action(it, id(number), reuse)).collect()
 }
 
-/// `id`: what a signal is known by.
+/// `id` identifies a signal.
 fn action(
     action: &proto::OperationAction,
     id: String,
@@ -232,7 +231,7 @@ fn start_detached(
     })
 }
 
-/// A result that cannot be kept spoils the answer: its state has the changes of an operation that is to fail.
+/// An unstorable result invalidates the whole response, whose state includes the failing operation's changes.
 fn result(result: proto::OperationResult) -> Result<OperationResult, FailureDetails> {
     match result.result_type {
         Some(ResultType::Success(success)) => {
@@ -285,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_too_large_is_not_kept() {
+    fn oversized_state_is_rejected() {
         let largest = kept(answer(VALUE_BYTES_MAX, Vec::new())).unwrap();
         assert!(failures(&largest).is_empty() && !largest.keeps_state);
         assert_eq!(kept(answer(VALUE_BYTES_MAX + 1, Vec::new())).unwrap_err().error_type, "PayloadTooLarge");
     }
 
     #[test]
-    fn an_action_that_cannot_be_done_is_not_kept() {
+    fn invalid_action_is_rejected() {
         let signal = |to: &str, name: &str| {
             OperationActionType::SendSignal(proto::SendSignalAction {
                 instance_id: to.to_owned(),
@@ -321,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_whose_result_cannot_be_kept_changes_nothing() {
+    fn operation_with_an_unstorable_result_changes_nothing() {
         let with = |result| {
             let mut answer = answer(1, Vec::new());
             answer.results[0] = result;

@@ -40,7 +40,7 @@ const ITEMS: u32 = 1;
 const BATCH_BYTES: usize = 256 << 10;
 /// Maximum in-flight responses. Beyond it, reading from the worker pauses.
 const ANSWERING_MAX: usize = 20_000;
-/// After once to twice this a message that has not left counts as unread.
+/// An unsent message counts as unread after one to two of these intervals.
 const UNREAD_AFTER: Duration = Duration::from_secs(1);
 
 /// Opens a worker's stream.
@@ -87,31 +87,31 @@ type Answering = Pin<Box<dyn Future<Output = Settled> + Send>>;
 /// One worker's stream.
 struct Work {
     items: WorkItems,
-    /// Where the worker is.
+    /// The worker's site.
     site: String,
-    /// `None`: the worker says no more.
+    /// `None` once the worker has closed its side.
     incoming: Option<Messages>,
     hub: Arc<Hub>,
     shared: Arc<Shared>,
     answering: FuturesUnordered<Answering>,
     unsettled: Unsettled,
-    /// Answers that did not count, of which the worker was not told yet.
+    /// Rejections not yet sent to the worker.
     refused: Vec<Refusal>,
-    /// Why it is to end, where that was found while nothing could be sent.
+    /// A fatal error that occurred while sending was blocked.
     failed: Option<Status>,
-    /// How often it was asked for a message, and whether it had one the last time.
+    /// How often the stream was polled, and whether the last poll returned a message.
     asked: u64,
     is_sending: bool,
 }
 
-/// The worker's messages by number, as far as they have answers that are not settled.
+/// Tracks unsettled responses by message number.
 #[derive(Debug, Default)]
 struct Unsettled {
-    /// How many answers of a message are open. Invariant: never 0.
+    /// Unsettled responses per message. Invariant: never 0.
     open: BTreeMap<u64, usize>,
     /// The sum over `open`.
     total: usize,
-    /// The highest number that came, and the one that the worker was told.
+    /// The highest message number received, and the last one acknowledged.
     last: u64,
     told: u64,
 }
@@ -135,7 +135,7 @@ impl Unsettled {
         }
     }
 
-    /// Up to where everything is settled, if that is news.
+    /// The number up to which all messages are settled, if it has advanced.
     fn news(&mut self) -> Option<u64> {
         let upto = self.open.keys().next().map_or(self.last, |first| first - 1);
         (upto > self.told).then(|| {
@@ -146,7 +146,7 @@ impl Unsettled {
 }
 
 impl Work {
-    /// Takes what the worker says until it pauses.
+    /// Processes the worker's messages until none is ready.
     fn hear(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         while self.unsettled.total < ANSWERING_MAX {
             let Some(incoming) = &mut self.incoming else { return Ok(()) };
@@ -198,7 +198,7 @@ impl Work {
         Ok(())
     }
 
-    /// Takes note of the answers that are settled by now.
+    /// Records the responses that have settled.
     fn settle(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(Settled { message, count, refused })) =
             self.answering.poll_next_unpin(context)
@@ -208,7 +208,7 @@ impl Work {
         }
     }
 
-    /// Goes on with what the worker says while it reads nothing.
+    /// Keeps processing responses while the worker is not reading.
     fn go_on_unread(&mut self, context: &mut Context<'_>) {
         let heard = self.hear(context);
         self.settle(context);
@@ -220,7 +220,7 @@ impl Work {
         }
     }
 
-    /// What there is to say; empty if nothing.
+    /// Encodes the next message for the worker; empty if there is nothing to send.
     fn say(&mut self, context: &mut Context<'_>) -> Result<BytesMut, Status> {
         let mut said = BytesMut::new();
         self.settle(context);
@@ -255,7 +255,7 @@ fn put_item(out: &mut BytesMut, item: &Bytes) {
     out.put_slice(item);
 }
 
-/// What a worker is sent.
+/// The outgoing side of a worker's stream.
 pub(in crate::grpc) struct Said(Arc<Mutex<Work>>);
 
 fn lock(work: &Mutex<Work>) -> MutexGuard<'_, Work> {
@@ -280,8 +280,8 @@ impl Stream for Said {
     }
 }
 
-/// A stream is not asked for more while its worker does not read, and its answers hold what others need: room for
-/// messages and large texts, places at partitions. So this drives them then, until the stream is asked again or gone.
+/// Drives a stream's responses while the worker is not reading, until the stream is polled again or dropped. They would
+/// otherwise hold shared resources: message and payload budgets, and partition slots.
 async fn look_after(work: Weak<Mutex<Work>>) {
     let mut before = None;
     while let Some(asked) = work.upgrade().map(|work| lock(&work).asked) {
@@ -290,7 +290,7 @@ async fn look_after(work: Weak<Mutex<Work>>) {
         poll_fn(|context| {
             if let Some(work) = work.upgrade().filter(|_| stands_still) {
                 let mut work = lock(&work);
-                // One that has nothing to send waits itself, and is not to lose its wake-ups to this task.
+                // A stream with nothing to send has registered its own waker, which this task must not replace.
                 if work.is_sending && work.asked == asked {
                     work.go_on_unread(context);
                 }
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn items_are_spliced_as_they_are() {
+    fn items_are_spliced_unchanged() {
         let item =
             outlast_proto::durable_task::WorkItem { completion_token: "t".repeat(300), ..Default::default() };
         let mut said = BytesMut::new();

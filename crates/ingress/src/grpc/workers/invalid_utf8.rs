@@ -47,7 +47,7 @@ mod tests {
 
     use super::*;
 
-    /// An answer in which each `~` is a byte of no text.
+    /// A response in which each `~` becomes an invalid UTF-8 byte.
     fn answer(result: &str, words: &str) -> Vec<u8> {
         let failure = |cause: Option<_>| TaskFailureDetails {
             error_type: words.into(),
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_a_failure_and_its_causes_are_mended_and_a_result_is_not() {
+    fn failure_texts_and_causes_are_repaired_but_results_are_not() {
         assert_eq!(mended(&answer("a~", "~ü~~"), Rpc::CompleteActivityTask), Some(answer("a~", "?ü??")));
     }
 }

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_that_is_named_is_described() {
+    fn every_named_message_type_has_a_descriptor() {
         let inner = FIELDS.values().flat_map(BTreeMap::values).map(String::as_str);
         for name in inner.chain(ANSWERS.map(|(_, name)| name)).chain([FROM_WORKER, OPENING]) {
             assert!(FIELDS.contains_key(name), "{name}");

@@ -17,7 +17,7 @@ use crate::grpc::{convert, status};
 /// The key of `entityRequestV2`, with which a batch's item begins.
 const BATCH_KEY: u8 = 0x2a;
 
-/// What is read of a `WorkItem`.
+/// The fields of a `WorkItem` needed for the conversion.
 #[derive(Clone, PartialEq, Message)]
 struct Item {
     #[prost(message, optional, tag = "5")]
@@ -26,7 +26,7 @@ struct Item {
     completion_token: String,
 }
 
-/// What is read of an `EntityRequest`.
+/// The fields of an `EntityRequest` needed for the conversion.
 #[derive(Clone, PartialEq, Message)]
 struct Batch {
     #[prost(string, tag = "1")]
@@ -49,7 +49,7 @@ pub(super) fn is_asked_for(call: &Call) -> Result<bool, Status> {
     }
 }
 
-/// An encoded `WorkItem` as such a worker reads it. It is never larger than it was.
+/// Converts an encoded `WorkItem` to the older form, which is never larger.
 pub(super) fn work_item(item: Bytes) -> Bytes {
     if item.first() != Some(&BATCH_KEY) {
         return item;
@@ -64,7 +64,7 @@ pub(super) fn work_item(item: Bytes) -> Bytes {
     proto::WorkItem { request: Some(request), completion_token }.encode_to_vec().into()
 }
 
-/// One for each event, whatever it is: results are matched by their places.
+/// Every event yields one operation, because results are matched by position.
 fn operation(event: HistoryEvent) -> proto::OperationRequest {
     let (request_id, operation, input, trace) =
         if let Some(EventKind::EntityOperationSignaled(it)) = event.kind {

@@ -16,15 +16,15 @@ use server::dispatch::{HandOutId, Work};
 use super::message_limit;
 use super::wire::TurnAnswer;
 
-/// Bytes of all parts that wait for their last one.
+/// Maximum total size of buffered parts.
 const BYTES_MAX: usize = 4 * TURN_BYTES_MAX;
-/// Answers that wait for their last part.
+/// Maximum number of incomplete responses.
 const ANSWERS_MAX: usize = 1_024;
 
-/// A delivery: boards of different leaders count alike, but in epochs of their own.
+/// Identifies a delivery. The ids of different leaders can collide, but their epochs differ.
 type Delivery = (Epoch, HandOutId);
 
-/// Whose part it is: the hub, the turn's instance, and the delivery it answers.
+/// Identifies a part's response by hub, instance and delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::grpc) struct PartOf {
     pub(in crate::grpc) hub: HubId,
@@ -35,12 +35,12 @@ pub(in crate::grpc) struct PartOf {
 #[derive(Debug)]
 struct Pending {
     hand_out: Delivery,
-    /// How many parts of any answer had come before its last.
+    /// The count of all parts received before this response's latest one. Orders eviction.
     touched: u64,
     /// The index of the part that comes next.
     next: u32,
     bytes: usize,
-    /// As an answer that has nothing else: decoded they may take a hundred times what is counted.
+    /// Encoded as a response with only actions, because decoding can expand them a hundredfold.
     actions: Vec<u8>,
     custom_status: Option<String>,
     events_processed: Option<i32>,
@@ -54,27 +54,27 @@ struct Inner {
     touches: u64,
 }
 
-/// All answers that wait for their last part.
+/// All incomplete responses.
 ///
 /// Invariant: `bytes` is the sum over `pending`.
 #[derive(Debug, Default)]
 pub(in crate::grpc) struct Parts(Mutex<Inner>);
 
-/// What a part made of its answer.
+/// The result of adding a part.
 #[derive(Debug, PartialEq)]
 pub(in crate::grpc) enum Joined {
-    /// More is to come.
+    /// More parts follow.
     Waiting,
-    /// This was the last one: all together.
+    /// The complete response and its size.
     Whole(TurnAnswer, usize),
-    /// A part is missing: the answer cannot be used.
+    /// A part is missing, so the response is unusable.
     Broken(String),
-    /// The parts so far are more than a turn may have.
+    /// The parts so far exceed the size limit of a turn.
     TooLarge(usize),
 }
 
 impl Parts {
-    /// Takes a part of `bytes` bytes, the last one included.
+    /// Adds a part of `bytes` bytes, which may be the last.
     pub(in crate::grpc) fn join(&self, of: PartOf, part: TurnAnswer, bytes: usize) -> Joined {
         let index = u32::try_from(part.chunk_index.unwrap_or(0)).unwrap_or(u32::MAX);
         let mut inside = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -131,7 +131,7 @@ impl Inner {
         Some(pending)
     }
 
-    /// Of the hub that has most, those that have been silent longest give way: most likely their workers have gone.
+    /// Evicts the longest-idle responses of the hub that uses the most. Their workers have probably disconnected.
     fn make_room(&mut self, bytes: usize) {
         while self.pending.len() >= ANSWERS_MAX || self.bytes + bytes > BYTES_MAX {
             let mut shares: BTreeMap<HubId, usize> = BTreeMap::new();
@@ -167,7 +167,7 @@ impl Pending {
         }
     }
 
-    /// What stands once in an answer stands in its first part; the custom status, in any.
+    /// Non-repeated fields come from the first part, except the custom status, which may be in any.
     fn add(&mut self, part: TurnAnswer, bytes: usize) {
         if self.next == 0 {
             self.events_processed = part.events_processed;
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_become_one_answer_with_the_last_one() {
+    fn last_part_completes_the_response() {
         let parts = Parts::default();
         assert_eq!(parts.join(of(1), part(0, true), 10), Joined::Waiting);
         assert_eq!(parts.join(of(1), part(1, true), 10), Joined::Waiting);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_part_counts_once_and_a_missing_one_breaks_the_answer() {
+    fn duplicate_part_is_ignored_and_missing_part_invalidates_the_response() {
         let parts = Parts::default();
         assert_eq!(parts.join(of(1), part(0, true), 10), Joined::Waiting);
         assert_eq!(parts.join(of(1), part(0, true), 10), Joined::Waiting);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_beyond_a_turns_bound_are_given_up() {
+    fn responses_over_the_turn_limit_are_dropped() {
         let parts = Parts::default();
         assert_eq!(parts.join(of(1), part(0, true), TURN_BYTES_MAX), Joined::Waiting);
         assert_eq!(parts.join(of(1), part(1, true), 1), Joined::TooLarge(TURN_BYTES_MAX + 1));
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_unfinished_answers_give_way() {
+    fn oldest_incomplete_responses_are_evicted() {
         let parts = Parts::default();
         for number in 0..5 {
             let instance = InstanceId::parse(&format!("a{number}")).expect("an id");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_part_of_an_earlier_delivery_leaves_those_of_the_present_one() {
+    fn late_part_of_an_earlier_delivery_does_not_affect_the_current_one() {
         let parts = Parts::default();
         assert_eq!(parts.join(of(2), part(0, true), 1), Joined::Waiting);
         assert!(matches!(parts.join(of(1), part(1, false), 1), Joined::Broken(_)));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_workers_of_one_hub_push_out_their_own_answers() {
+    fn workers_evict_responses_of_their_own_hub() {
         for (count, bytes) in [(5, TURN_BYTES_MAX), (ANSWERS_MAX, 1)] {
             let parts = Parts::default();
             assert_eq!(parts.join(of(1), part(0, true), 4 << 20), Joined::Waiting);

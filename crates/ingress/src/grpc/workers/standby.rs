@@ -16,7 +16,7 @@ use crate::grpc::call::Call;
 use crate::grpc::serve::Phase;
 use crate::grpc::status;
 
-/// Workers hang up after 120 seconds of silence.
+/// Workers disconnect after 120 idle seconds.
 const PING_EVERY: Duration = Duration::from_secs(20);
 
 type Waiting = BoxStream<'static, Result<Bytes, Status>>;
@@ -65,7 +65,7 @@ pub(in crate::grpc) async fn get_work_items(
 
 type Pending = Option<(Call, proto::GetWorkItemsRequest)>;
 
-/// A ping, or at last the work items.
+/// Returns a ping, or the work item stream once this cluster serves the hub.
 async fn next_part(
     waiting: Pending,
     ping: Option<&'static [u8]>,

@@ -29,21 +29,21 @@ use crate::grpc::call::{Call, is_rust_sdk};
 use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
 
-/// How often a stream looks whether it was quiet.
+/// Interval between idle checks.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// So many quiet looks make a ping: 20 to 25 seconds. Workers hang up after 120.
+/// Idle checks before a ping: 20 to 25 seconds. Workers disconnect after 120.
 const QUIET_LOOKS: u32 = 5;
 /// `WorkItem { healthPing: HealthPing {} }`.
 pub(super) const PING: &[u8] = &[0x22, 0];
-/// Streams of one hub: each costs some kilobytes, whether anybody reads it or not.
+/// Streams per hub. Each uses several kilobytes even if it is never read.
 const WORKERS_MAX: usize = 10_000;
-/// Names and versions in a filter; a worker has as many functions as it has.
+/// Names and versions per filter. Generous, because a worker lists all its functions.
 const FILTER_ENTRIES_MAX: usize = 20_000;
-/// What each of them is taken for, beside its text.
+/// Memory charged per filter entry, in addition to its text.
 const ENTRY_BYTES: usize = 64;
 
-/// Opens a worker's stream. `keeps`: the worker can keep orchestrations' code between their turns. `default_limit` is its
-/// work item limit unless it declares one.
+/// Opens a worker's stream. `keeps` means that the worker supports sticky execution. `default_limit` is its work item
+/// limit unless it declares one.
 pub(super) async fn open(
     call: Call,
     request: proto::GetWorkItemsRequest,
@@ -63,7 +63,7 @@ pub(super) async fn open(
         worker.past = if keeps_short { Past::KeptShort } else { Past::Kept };
     }
     let read: fn(Bytes) -> Bytes = match (call.is_dotnet(), older_form::is_asked_for(&call)?) {
-        // Whatever it asks for: it would answer the older form without its token.
+        // Never the older form: .NET would respond to it without the token.
         (true, _) => dotnet::work_item,
         (false, true) => older_form::work_item,
         (false, false) => std::convert::identity,
@@ -146,7 +146,7 @@ fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) ->
 fn filter(filters: proto::WorkItemFilters) -> Result<Filter, Status> {
     let turns = filters.orchestrations.into_iter().map(|filter| (filter.name, filter.versions));
     let activities = filters.activities.into_iter().map(|filter| (filter.name, filter.versions));
-    // As it was registered, with capitals in .NET; entities' ids have names in lower case.
+    // .NET registers names with capitals, but names in entity ids are lower case.
     let batches = filters.entities.into_iter().map(|filter| (filter.name.to_lowercase(), Vec::new()));
     Ok(Filter::Named { turns: names(turns)?, activities: names(activities)?, batches: names(batches)? })
 }
@@ -165,7 +165,7 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
             return Err(status::invalid(&codes::METADATA_INVALID, told));
         }
         let versions: BTreeSet<String> = versions.into_iter().collect();
-        // Twice the same name: what either allows is allowed, and no version at all means any.
+        // Duplicate names allow the union of their versions. An empty list means any version.
         match names.get_mut(&name) {
             None => {
                 names.insert(name, versions);
@@ -181,21 +181,21 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
 pub(in crate::grpc) struct WorkItems {
     items: Items,
     guest: AdmittedWorker,
-    /// Set where the worker's SDK knows of no tokens.
+    /// Set if the worker's SDK has no completion tokens.
     tokenless: Option<Tokenless>,
     dapr: Option<DaprWorker>,
-    /// An item as the worker reads it.
+    /// Adapts an item to the worker's SDK.
     read: fn(Bytes) -> Bytes,
     look: Interval,
     quiet_looks: u32,
-    /// The node stops or serves nobody, or the worker may not be here any more.
+    /// Resolves when the node stops or stops serving, or the worker loses access.
     ending: Pin<Box<dyn Future<Output = Status> + Send>>,
     ended: bool,
     _room: OwnedSemaphorePermit,
 }
 
 impl WorkItems {
-    /// The worker wants nothing more than it has.
+    /// Stops assigning new items to the worker.
     pub(super) fn take_no_more(&self) {
         self.items.take_no_more();
     }
@@ -239,8 +239,8 @@ impl Stream for WorkItems {
                 return Poll::Ready(Some(Err(why)));
             }
             self.quiet_looks += 1;
-            // Who knows of no tokens knows of no pings either, and warns of each in its log.
-            // Dapr 1.18 drops its stream on a ping, which would run its activities again.
+            // Tokenless SDKs do not support pings, and log a warning for each. Dapr 1.18 drops its stream on a ping,
+            // which would run its activities again.
             if is_ping_due(self.quiet_looks)
                 && self.tokenless.is_none()
                 && self.dapr != Some(DaprWorker::Presumed)
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn a_quiet_worker_is_pinged_after_20_to_25_seconds() {
         let looks = (1..).find(|looks| is_ping_due(*looks)).expect("it is pinged");
-        // The first look comes at once, or up to one pause after the last item.
+        // The first check is at most one interval after the last item.
         assert_eq!(
             (LOOK_EVERY * (looks - 1), LOOK_EVERY * looks),
             (Duration::from_secs(20), Duration::from_secs(25))
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_names_entities_as_they_were_registered_and_takes_them_as_their_ids_have_them() {
+    fn entity_filter_names_are_lowercased_to_match_ids() {
         let counter = proto::EntityFilter { name: "Counter".to_owned() };
         let filters = proto::WorkItemFilters { entities: vec![counter], ..Default::default() };
         let filter = filter(filters).expect("a filter");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_listed_twice_takes_what_either_allows() {
+    fn duplicate_filter_names_allow_the_union_of_their_versions() {
         let list = [("a", vec!["1"]), ("a", vec!["2"]), ("b", vec!["1"]), ("b", vec![])];
         let list = list
             .into_iter()

@@ -178,11 +178,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instance_and_token_are_found_wherever_an_answer_is_cut_into_pieces() {
+    fn instance_and_token_are_recovered_for_any_chunking() {
         let answer = ActivityResponse {
             instance_id: "order-17".into(),
             task_id: -1,
-            // Like a token's field, again and again.
+            // The content resembles repeated token fields.
             result: Some("\x2a\x01x".repeat(7_000)),
             failure_details: None,
             completion_token: "t".repeat(NAME_BYTES_MAX),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn of_what_is_no_answer_little_is_kept() {
+    fn malformed_input_uses_bounded_memory() {
         for byte in 0..=u8::MAX {
             let mut skimmed = RecoveredToken::of(Rpc::CompleteOrchestratorTask).unwrap();
             skimmed.add(&[byte].repeat(5 * NAME_BYTES_MAX));

@@ -26,7 +26,7 @@ const SAID: [(Kind, &str, &str, &str); 13] = [
     // Go
     (Kind::Turn, "errorString", "orchestrator named '", "' is not registered"),
     (Kind::Activity, "TaskActivityNotRegistered", "no task activity named '", "' was registered"),
-    // .NET; of entities, JavaScript too
+    // .NET, and JavaScript for entities
     (Kind::Turn, "OrchestratorTaskNotFound", "No orchestrator task named '", "' was found."),
     (Kind::Activity, "ActivityTaskNotFound", "No activity task named '", "' was found."),
     (Kind::Batch, "EntityTaskNotFound", "No entity task named '", "' was found."),
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn each_sdk_says_in_its_own_words_what_it_lacks() {
+    fn each_sdks_unregistered_task_error_is_recognised() {
         for (error_type, message) in [
             (
                 "durabletask.worker.OrchestratorNotRegisteredError",
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_of_users_code_is_none_of_these() {
+    fn user_failure_is_not_mistaken_for_an_unregistered_task() {
         let own = "A 'party' orchestrator was not registered.";
         assert_eq!(orchestration_of(vec![failed("builtins.ValueError", own)]), None);
         assert_eq!(orchestration_of(vec![failed("OrchestratorNotRegisteredError", "no such party")]), None);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_pointer_of_javas_worker_is_none_of_users_code() {
+    fn java_workers_null_pointer_is_distinguished_from_user_code() {
         let failed_at = |place: &str| {
             let mut failure = FailureDetails::new("java.lang.NullPointerException", String::new());
             failure.stack_trace =
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entity_is_lacked_where_every_operation_says_so() {
+    fn entity_is_unregistered_if_every_operation_reports_it() {
         let result = |message: &str| {
             let details = proto::TaskFailureDetails {
                 error_type: "EntityTaskNotFound".to_owned(),

@@ -53,7 +53,7 @@ async fn nodes_are_found_by_number_and_by_name() {
 }
 
 #[tokio::test]
-async fn without_a_catalog_what_was_heard_last_is_listed_with_its_time() {
+async fn cached_layout_is_listed_with_its_time_when_the_catalog_is_unavailable() {
     for (path, items) in [("/api/v1/nodes", "nodes"), ("/api/v1/hubs/orders/partitions", "partitions")] {
         let request = request("GET", path).body(Body::empty()).expect("a request");
         let told = Api::new(Fake::without("seeds")).send(request).await.json();
@@ -64,7 +64,7 @@ async fn without_a_catalog_what_was_heard_last_is_listed_with_its_time() {
 }
 
 #[tokio::test]
-async fn a_plan_judges_a_drain_by_the_replicas_that_it_wants() {
+async fn plan_checks_a_drain_against_its_own_replica_counts() {
     let danger = async |hubs: Value| {
         let body = json!({"specification": {"hubs": hubs, "nodes": {"n3": {"state": "draining"}}}});
         let request = request("POST", "/api/v1/cluster/apply").header("content-type", "application/json");
@@ -91,7 +91,7 @@ async fn a_lease_that_the_catalog_would_refuse_is_not_planned() {
 }
 
 #[tokio::test]
-async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
+async fn node_is_drained_only_if_all_its_replicas_can_move() {
     let (status, problem) = ask("POST", "/api/v1/nodes/n3/drain").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));
     assert_eq!(
@@ -106,7 +106,7 @@ async fn a_node_is_drained_only_where_all_that_it_holds_can_leave() {
 }
 
 #[tokio::test]
-async fn in_a_locked_cluster_only_a_node_that_a_plan_has_drained_passes_for_drained() {
+async fn locked_cluster_accepts_a_drain_only_for_a_node_that_a_plan_drained() {
     let mut fake = Fake::default();
     fake.layout.charter.lock = engine::catalog::Lock::Locked.into();
     fake.layout.nodes[1].state = NodeState::Draining;
@@ -127,7 +127,7 @@ async fn a_node_that_holds_replicas_is_not_removed() {
 }
 
 #[tokio::test]
-async fn a_node_is_removed_when_no_partition_counts_on_it_and_its_writes_are_sent() {
+async fn node_is_removed_once_no_partition_needs_it_and_its_queued_writes_are_sent() {
     let mut layout = layout();
     layout.placements[1].replicas.truncate(2);
     let remove = async |layout: &Layout, query: &str| {
@@ -156,7 +156,7 @@ async fn a_node_is_removed_when_no_partition_counts_on_it_and_its_writes_are_sen
 }
 
 #[tokio::test]
-async fn partitions_show_where_their_replicas_are_to_be() {
+async fn partitions_show_their_desired_placement() {
     let (status, list) = ask("GET", "/api/v1/hubs/orders/partitions").await;
     assert_eq!((status, list["partitions"].as_array().map(Vec::len)), (200, Some(2)));
     let (_, one) = ask("GET", "/api/v1/hubs/orders/partitions/1").await;
@@ -169,7 +169,7 @@ async fn partitions_show_where_their_replicas_are_to_be() {
 }
 
 #[tokio::test]
-async fn a_leader_moves_to_a_node_that_can_lead_and_to_no_other() {
+async fn leadership_moves_only_to_an_eligible_node() {
     let path = |partition: u32| format!("/api/v1/hubs/orders/partitions/{partition}/move-leader");
     assert_eq!(ask("POST", &(path(0) + "?to=n1")).await.0, 200);
     assert_eq!(ask("POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
@@ -185,7 +185,7 @@ async fn a_leader_moves_to_a_node_that_can_lead_and_to_no_other() {
 }
 
 #[test]
-fn a_replica_that_does_not_vote_yet_saves_nothing() {
+fn learner_adds_no_fault_tolerance() {
     let mut layout = layout();
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     for (voters, losses) in [(vec![1, 2, 3], 2), (vec![1, 3], 1)] {
@@ -196,7 +196,7 @@ fn a_replica_that_does_not_vote_yet_saves_nothing() {
 }
 
 #[test]
-fn a_replica_on_a_full_disk_saves_nothing() {
+fn replica_on_a_full_disk_adds_no_fault_tolerance() {
     let mut layout = layout();
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     layout.absent.full.insert(NodeId(3));
@@ -205,7 +205,7 @@ fn a_replica_on_a_full_disk_saves_nothing() {
 }
 
 #[test]
-fn a_loss_is_fatal_that_leaves_too_few_seeds_whoever_votes() {
+fn losing_the_seed_node_quorum_is_fatal_regardless_of_voters() {
     let mut layout = layout();
     layout.placements[0].replicas = layout.placements[1].replicas.clone();
     layout.placements.truncate(1);
@@ -216,7 +216,7 @@ fn a_loss_is_fatal_that_leaves_too_few_seeds_whoever_votes() {
 }
 
 #[test]
-fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
+fn no_fault_tolerance_is_claimed_while_voters_are_changing_or_unknown() {
     let catalog = (HubId(0), PartitionId(0));
     for (voters, is_joint, losses) in [
         (Some(vec![1, 2, 3]), false, 2),
@@ -234,7 +234,7 @@ fn no_loss_is_promised_to_be_survived_while_voters_change_or_are_not_known() {
     }
 }
 
-/// Only partition 0 of `orders`, which has replicas 1 to 3 on the nodes of these numbers, with these sets of voters.
+/// A layout with only partition 0 of `orders`, its replicas 1 to 3 on nodes 1 to 3, and the given voter sets.
 fn with_voters(sets: &[Vec<u64>], silent: Option<u64>) -> Layout {
     let (mut layout, group) = (layout(), (HubId(1), PartitionId(0)));
     layout.placements.retain(|it| (it.hub, it.partition) == group);
@@ -254,8 +254,8 @@ fn with_voters(sets: &[Vec<u64>], silent: Option<u64>) -> Layout {
 }
 
 #[test]
-fn a_domain_may_be_lost_only_if_each_set_of_voters_keeps_a_majority() {
-    // Replica 4 is placed no more.
+fn domain_loss_is_tolerated_only_if_each_voter_set_keeps_a_quorum() {
+    // Replica 4 is no longer in the placement.
     let cases: [(Vec<Vec<u64>>, [usize; 3]); 5] = [
         (vec![vec![1, 2, 3]], [0, 0, 0]),
         (vec![vec![1, 2, 3], vec![1]], [1, 0, 0]),
@@ -274,7 +274,7 @@ fn a_domain_may_be_lost_only_if_each_set_of_voters_keeps_a_majority() {
     assert_eq!(tolerance::plan(&with_voters(&[vec![1, 2, 3], vec![1]], Some(1))).hubs[0].losses, 0);
 }
 
-/// What health finds of a subject, in words.
+/// The texts of the health findings for a subject.
 async fn found_of(layout: Layout, subject: &str) -> Vec<String> {
     let mut fake = Fake::default();
     fake.layout = layout;
@@ -286,7 +286,7 @@ async fn found_of(layout: Layout, subject: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
+async fn health_distinguishes_a_failed_wal_from_an_unreachable_node() {
     let mut layout = with_voters(&[vec![1, 2, 3]], Some(3));
     assert_eq!(found_of(layout.clone(), "node/n3").await, ["unreachable from all other nodes"]);
     layout.absent.failed.insert(NodeId(3));
@@ -294,11 +294,11 @@ async fn health_tells_a_node_whose_log_has_failed_from_one_that_is_not_heard() {
 }
 
 #[tokio::test]
-async fn a_replica_on_its_way_is_no_cause_for_alarm_while_the_one_before_it_votes_and_is_heard() {
+async fn replica_move_is_healthy_while_the_old_replica_is_a_reachable_voter() {
     for (voters, silent, is_well) in
         [(vec![1, 2, 4], None, true), (vec![1, 2, 4], Some(4), false), (vec![1, 2], None, false)]
     {
-        // Replica 3 is to take the place of replica 4, which is on a fourth node.
+        // Replica 3 is replacing replica 4, which is on a fourth node.
         let mut layout = with_voters(&[voters], silent);
         layout.nodes = with_spare_node().layout.nodes;
         layout.hubs[0].survive = Survive::Host;
@@ -309,7 +309,7 @@ async fn a_replica_on_its_way_is_no_cause_for_alarm_while_the_one_before_it_vote
 }
 
 #[tokio::test]
-async fn health_tells_where_a_set_of_voters_lacks_a_majority() {
+async fn health_reports_a_voter_set_without_a_quorum() {
     let cases = [
         (vec![vec![1, 2, 3]], 1, None),
         (vec![vec![1, 2, 3], vec![1]], 3, None),
@@ -329,7 +329,7 @@ async fn health_tells_where_a_set_of_voters_lacks_a_majority() {
 }
 
 #[tokio::test]
-async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
+async fn plan_reports_tolerated_losses_and_the_remaining_margin() {
     let (status, plan) = ask("GET", "/api/v1/cluster/plan").await;
     assert_eq!(status, 200);
     let levels: Vec<(&str, u64, u64)> = plan["levels"]
@@ -370,7 +370,7 @@ async fn the_plan_says_what_is_survived_and_how_near_the_end_is() {
 }
 
 #[test]
-fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
+fn text_matching_one_nodes_number_and_anothers_name_is_rejected() {
     let mut layout = layout();
     layout.nodes[2].name = "2".to_owned();
     let found = |text| find_node(&layout, text).ok().map(|node| node.id.0);
@@ -378,7 +378,7 @@ fn a_text_that_is_one_nodes_number_and_anothers_name_finds_neither() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() {
+async fn node_with_unknown_queued_writes_is_removed_only_by_force() {
     let mut layout = layout();
     layout.placements[1].replicas.truncate(2);
     layout.voters.extend([((HubId(0), PartitionId(0)), vec![1]), ((HubId(1), PartitionId(0)), vec![1, 2])]);
@@ -397,7 +397,7 @@ async fn a_node_that_does_not_say_what_it_has_queued_is_removed_only_by_force() 
 }
 
 #[tokio::test]
-async fn a_partition_whose_leader_does_not_say_who_votes_is_not_ok() {
+async fn partition_with_unknown_voters_is_not_healthy() {
     let group = (HubId(1), PartitionId(0));
     for (voters, health) in [(Some(vec![1, 2, 3]), "ok"), (None, "warning")] {
         let mut fake = Fake::default();
@@ -412,7 +412,7 @@ async fn a_partition_whose_leader_does_not_say_who_votes_is_not_ok() {
 }
 
 #[tokio::test]
-async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
+async fn drain_is_not_applied_on_an_outdated_check() {
     for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
         let mut fake = Fake::default();
         fake.layout.placements[1].replicas.truncate(2);
@@ -423,7 +423,7 @@ async fn a_node_is_not_drained_by_a_look_that_another_change_has_overtaken() {
     }
 }
 
-/// With a fourth node in a third zone, and nothing under way in partition 0 of `orders`.
+/// Adds a fourth node in a third zone. Partition 0 of `orders` has no change in progress.
 fn with_spare_node() -> Fake {
     let mut fake = Fake::default();
     let (name, fault_domain) = ("n4".to_owned(), "/eu/c".to_owned());
@@ -447,7 +447,7 @@ async fn a_dry_run_does_not_promise_a_second_witness() {
 }
 
 #[tokio::test]
-async fn a_node_whose_disk_is_full_is_given_no_replica_by_hand() {
+async fn manual_placement_rejects_a_node_with_a_full_disk() {
     for (node, status) in [(4, 409), (2, 200)] {
         let mut fake = with_spare_node();
         fake.layout.absent.full.insert(NodeId(node));
@@ -457,7 +457,7 @@ async fn a_node_whose_disk_is_full_is_given_no_replica_by_hand() {
 }
 
 #[tokio::test]
-async fn a_replica_is_refused_only_where_something_gets_worse() {
+async fn replica_is_rejected_only_if_it_worsens_the_placement() {
     // Two of three are in zone b, and five are wanted.
     for (zone, instead, status) in [("/eu/c", "", 200), ("/eu/a", "", 409), ("/eu/b", "&instead_of=n1", 409)]
     {

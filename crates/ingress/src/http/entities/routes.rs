@@ -34,7 +34,7 @@ use {
     crate::http::stale_reads::AgeMax, api::WriteQueued,
 };
 
-/// `{hub}` and `{id}` of a path, the id an entity's.
+/// `{hub}` and the entity `{id}` of a path.
 #[derive(Debug)]
 pub(in crate::http) struct EntityPath {
     hub: String,

@@ -13,7 +13,7 @@ use super::{EntityFilter, EntityPage};
 use crate::http::convert::stored_json;
 use crate::http::tests::{Api, Fake};
 
-/// An entity as somebody sees who asked for its state.
+/// An entity as returned when its state is requested.
 pub(in crate::http) fn entity(key: &str, state: Option<&str>) -> Entity {
     Entity {
         as_of: None,
@@ -30,7 +30,7 @@ pub(in crate::http) fn entity(key: &str, state: Option<&str>) -> Entity {
     }
 }
 
-/// A page of `all`, as the made-up node gives it.
+/// The fake node's page of `all`.
 pub(in crate::http) fn page(
     all: &[Entity],
     filter: &EntityFilter,
@@ -90,7 +90,7 @@ async fn entities_are_listed_shown_signalled_and_resumed() {
 }
 
 #[tokio::test]
-async fn a_full_mailbox_and_a_missing_entity_are_told_apart() {
+async fn full_mailbox_and_missing_entity_give_different_errors() {
     let refused = |refusal| Api::replying(Reply::Refused(refusal));
     let path = "/api/v1/hubs/orders/entities/@counter@a/signals/add";
     let full = refused(Refusal::MailboxFull).plain("POST", path).await;

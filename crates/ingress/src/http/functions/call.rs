@@ -83,7 +83,7 @@ fn check_hub(query: &[(String, String)]) -> Result<(), Refused> {
 }
 
 impl Call {
-    /// The task hub it is about.
+    /// The request's task hub.
     pub(super) fn hub(&self) -> String {
         self.respelt_hub.as_deref().or(self.get("taskHub")).unwrap_or(HUB).to_owned()
     }
@@ -93,7 +93,7 @@ impl Call {
         Ok(parse_id(self.part("id"))?)
     }
 
-    /// A part of the path as it is.
+    /// An unvalidated path variable.
     pub(super) fn part(&self, field: &str) -> &str {
         self.path.get(field).map_or("", String::as_str)
     }
@@ -103,7 +103,7 @@ impl Call {
         Ok(parse_name(field, self.part(field))?)
     }
 
-    /// A parameter that is there and not empty.
+    /// A parameter, unless it is absent or empty.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let wanted = |(key, value): &&(String, String)| key.eq_ignore_ascii_case(name) && !value.is_empty();
         self.query.iter().find(wanted).map(|(_, value)| value.as_str())
@@ -186,13 +186,13 @@ impl Call {
     }
 }
 
-/// A refusal of a parameter's value.
+/// The error for an invalid parameter value.
 pub(super) fn unreadable(name: &str, text: &str, wanted: &str) -> Refused {
     let shown: String = text.chars().take(64).collect();
     Problem::new(&codes::PARAMETER_INVALID, format!("{name}: {shown:?} is not {wanted}")).into()
 }
 
-/// The body of a call, and whether it says that it is JSON.
+/// A request body, and whether its content type is JSON.
 #[derive(Debug)]
 pub(super) struct Content {
     is_json: bool,

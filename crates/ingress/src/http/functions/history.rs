@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_told_also_where_it_looks_like_json() {
+    fn reason_that_looks_like_json_is_preserved() {
         for reason in ["ticket 4711", "4711", "true"] {
             let value = Some(stored_json(reason));
             let event =

@@ -15,7 +15,7 @@ use super::call::Call;
 use super::history::HistoryItem;
 use crate::http::convert::stored_json;
 
-/// The connection of a call that names none.
+/// The default connection name.
 const CONNECTION: &str = "Storage";
 /// `Retry-After` of a start response, in seconds.
 const STARTED_RETRY: &str = "10";
@@ -36,7 +36,7 @@ pub(crate) struct CheckStatus {
 }
 
 impl CheckStatus {
-    /// The addresses of an instance, for the caller of `call`.
+    /// An instance's management URLs, as the caller reaches them.
     pub(super) fn of(call: &Call, id: &InstanceId) -> Self {
         let instance = format!("{}{BASE}/instances/{}", call.origin(), percent_encode(id.as_str()));
         let query = common_query(call);

@@ -1,7 +1,7 @@
-//! The API of Durable Functions as its callers see it: requests and answers, word for word.
+//! Transcript tests of the Durable Functions API.
 //!
-//! `tests/functions/*.txt` hold what is sent (`>`) and what comes back (`<`); `UPDATE=1` writes the
-//! answers again. The node behind is made up (`super::super::tests::Fake`).
+//! `tests/functions/*.txt` hold requests (`>`) and responses (`<`). `UPDATE=1` regenerates the responses. The node is a
+//! fake (`super::super::tests::Fake`).
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -71,7 +71,7 @@ fn history() -> Vec<HistoryEvent> {
     ]
 }
 
-/// Sends what a transcript says and gives it back with what was answered.
+/// Sends a transcript's requests, and returns it with the actual responses.
 async fn played(transcript: &str) -> String {
     let api = Api::new(node());
     let mut told = String::new();
@@ -111,7 +111,7 @@ fn tell(told: &mut String, reached: &Reached) {
         }
     }
     let body = match serde_json::from_str::<Value>(&reached.text) {
-        // A problem's words are its code's; what matters here is which.
+        // Only a problem's code matters here, not its text.
         Ok(problem) if problem.get("code").is_some() => {
             format!("{} {}: {}", problem["code"], problem["status"], problem["detail"])
         }
@@ -183,7 +183,7 @@ async fn a_signal_is_part_of_its_requests_trace() {
 }
 
 #[tokio::test]
-async fn the_description_and_the_routes_agree() {
+async fn openapi_document_matches_the_routes() {
     let api = Api::new(node());
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     let described = document["paths"].as_object().expect("there are paths");
@@ -218,7 +218,7 @@ async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
 }
 
 #[tokio::test]
-async fn a_slip_in_naming_the_hub_destroys_nothing_in_the_default_one() {
+async fn misspelt_hub_parameter_destroys_nothing_in_the_default_hub() {
     for (method, rest) in [
         ("DELETE", "a?task_hub=orders"),
         ("DELETE", "a?taskHub="),
@@ -257,8 +257,8 @@ async fn results_in_a_history_count_towards_its_limit_only_where_they_are_shown(
 }
 
 #[tokio::test]
-async fn beside_a_status_is_the_history_that_led_to_it() {
-    // When their history is read, one has ended and the other has begun anew.
+async fn status_and_history_are_consistent() {
+    // By the time their history is read, one has finished and the other has a new execution.
     let ends = with_events("a", Status::Running, 3);
     let begins = Instance { execution: "e0".to_owned(), ..instance("b", Status::Failed) };
     let api = Api::new(Fake::natural([("a".to_owned(), ends), ("b".to_owned(), begins)].into(), history()));
@@ -292,7 +292,7 @@ async fn a_purge_by_filter_gives_its_filter_to_the_partition() {
 }
 
 #[tokio::test]
-async fn the_audit_log_says_why_a_purge_by_filter_broke_off() {
+async fn audit_log_records_why_a_filtered_purge_failed() {
     let api = Api::new(Fake::without("patience"));
     let path = "/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01";
     assert!(api.plain("DELETE", path).await.status.is_server_error());
@@ -301,7 +301,7 @@ async fn the_audit_log_says_why_a_purge_by_filter_broke_off() {
 }
 
 #[tokio::test]
-async fn who_cannot_wait_for_what_he_has_started_is_told_where_it_is() {
+async fn failed_wait_after_a_start_returns_the_instances_location() {
     let api = Api::new(Fake::without("patience"));
     let started = api.plain("POST", "/runtime/webhooks/durabletask/orchestrators/Pay/p1?timeout=30").await;
     assert_eq!((started.status.as_u16(), &started.json()["id"]), (202, &"p1".into()), "{}", started.text);

@@ -60,7 +60,7 @@ pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
     }
 }
 
-/// Whose workers are given a hub's work.
+/// Which workers receive a hub's work.
 pub(in crate::http) fn ownership(lease: &Lease) -> HubOwnership {
     match lease.policy.ownership() {
         Ownership::OneSite => HubOwnership::OneSite,

@@ -17,19 +17,19 @@ use server::testing::layout::layout;
 
 use crate::http::tests::{Api, Fake, request};
 
-/// The lease of `orders`, and of `default`, which the first node's site `east` owns; the node that is asked is at `west`.
+/// The lease of `orders` and `default`, owned by the first node's site, `east`. Requests go to a node at `west`.
 #[derive(Debug)]
 pub(in crate::http) struct Leased {
     now: Mutex<(Lease, Vec<LeaseChange>)>,
-    /// What the next looks find of the lease: the move ends between that and the receipts being read.
+    /// Results of the next lease reads, to model a move that ends before the receipts are read.
     on_its_way: Mutex<Vec<Lease>>,
-    /// How a move ends, if it does not arrive.
+    /// The cause with which a move fails, if it does.
     ends: Option<LeaseCause>,
-    /// What partitions say.
+    /// The partitions' preflight result.
     pub(in crate::http) prospect: Preflight,
-    /// The site at which leaders see workers, when one is chosen.
+    /// The site reported as having workers when a target is chosen.
     pub(in crate::http) workers_at: Option<&'static str>,
-    /// The nodes that answer.
+    /// The reachable nodes.
     up: BTreeSet<NodeId>,
     /// The site whose node is a witness.
     witness_at: Option<&'static str>,
@@ -73,7 +73,7 @@ impl Leased {
         })
     }
 
-    /// What the catalog would say, and a controller that is done while somebody looks.
+    /// Models the catalog's reply, and a controller that completes moves immediately.
     pub(in crate::http) fn change(&self, command: &Command) -> Reply {
         let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
         let command = audited.command.as_ref().expect("it is a command");
@@ -129,7 +129,7 @@ async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn a_hub_is_handed_over_and_the_receipt_says_from_where_and_why() {
+async fn handover_receipt_records_the_source_and_cause() {
     let api = Api::new(Fake::default());
     let body = json!({ "to": "west", "by": "ann" });
     let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", body).await;
@@ -148,7 +148,7 @@ async fn a_hub_is_handed_over_and_the_receipt_says_from_where_and_why() {
 }
 
 #[tokio::test]
-async fn a_hub_is_handed_over_to_another_app_where_it_is() {
+async fn hub_is_handed_over_to_another_app_at_the_same_site() {
     let api = Api::new(Fake::default());
     let path = "/api/v1/hubs/orders/lease/move";
     let (status, moved) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
@@ -166,7 +166,7 @@ async fn a_hub_is_handed_over_to_another_app_where_it_is() {
 }
 
 #[tokio::test]
-async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
+async fn dry_run_reports_blockers_and_changes_nothing() {
     let api = Api::new(Fake::default());
     let path = "/api/v1/hubs/orders/lease/move";
     let (status, dry) = ask(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
@@ -187,7 +187,7 @@ async fn a_dry_run_says_what_speaks_against_a_move_and_changes_nothing() {
 }
 
 #[test]
-fn a_replica_on_a_node_that_does_not_answer_leads_nothing_although_its_site_does() {
+fn replica_on_an_unreachable_node_cannot_lead_even_if_its_site_is_up() {
     let mut status = Leased::default().status("orders").expect("it is there");
     let to = Party { site: "north", app: "" };
     let empty = NodeView { id: NodeId(9), ..status.layout.nodes[2].clone() };
@@ -200,7 +200,7 @@ fn a_replica_on_a_node_that_does_not_answer_leads_nothing_although_its_site_does
 }
 
 #[tokio::test]
-async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists() {
+async fn move_to_a_site_without_workers_needs_an_override() {
     let needed = |kind: NeededKind, name: &str, version: &str| Needed {
         kind: kind.into(),
         name: name.to_owned(),
@@ -226,7 +226,7 @@ async fn a_hub_does_not_go_where_nobody_takes_its_work_unless_somebody_insists()
 }
 
 #[tokio::test]
-async fn a_hub_that_is_to_leave_one_site_is_not_taken_from_another() {
+async fn move_from_a_named_site_does_not_take_the_hub_from_another() {
     let (api, path) = (Api::new(Fake::default()), "/api/v1/hubs/orders/lease/move");
     let release = |from: &str| json!({ "release": true, "from": from, "mode": "forced" });
     let (status, problem) = ask(&api, "POST", path, release("north")).await;
@@ -247,7 +247,7 @@ async fn a_hub_that_is_released_goes_to_a_site_with_workers() {
 }
 
 #[tokio::test]
-async fn a_hub_that_is_released_goes_to_no_witness() {
+async fn released_hub_never_goes_to_a_witness() {
     let leased = Leased { witness_at: Some("west"), up: [1, 2, 3].map(NodeId).into(), ..Leased::default() };
     let (api, release) = (Api::new(Fake::leased(leased)), json!({ "release": true }));
     let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
@@ -255,7 +255,7 @@ async fn a_hub_that_is_released_goes_to_no_witness() {
 }
 
 #[tokio::test]
-async fn a_move_that_does_not_arrive_is_no_success() {
+async fn unfinished_move_is_not_reported_as_success() {
     let leased = Leased { ends: Some(LeaseCause::Expired), ..Leased::default() };
     let api = Api::new(Fake::leased(leased));
     let (status, problem) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", Value::Null).await;
@@ -264,7 +264,7 @@ async fn a_move_that_does_not_arrive_is_no_success() {
 }
 
 #[tokio::test]
-async fn makeprimary_answers_when_the_hub_is_here_and_says_why_it_cannot_be() {
+async fn makeprimary_returns_after_the_takeover_or_reports_its_blockers() {
     let api = Api::new(Fake::default());
     let path = |hub: &str| format!("/runtime/webhooks/durabletask/makeprimary?taskHub={hub}");
     let reached = api.send(request("POST", &path("orders")).body(Body::empty()).expect("a request")).await;
@@ -279,7 +279,7 @@ async fn makeprimary_answers_when_the_hub_is_here_and_says_why_it_cannot_be() {
 }
 
 #[tokio::test]
-async fn makeprimary_waits_for_a_hub_that_is_on_its_way_here_and_for_no_other() {
+async fn makeprimary_waits_only_for_a_move_to_this_site() {
     for (to, looks, status) in [("west", 1, 200), ("west", 3, 200), ("north", 3, 400)] {
         let mut leased = Leased::default();
         let now = &mut leased.now.get_mut().expect("nobody has it").0;
@@ -294,7 +294,7 @@ async fn makeprimary_waits_for_a_hub_that_is_on_its_way_here_and_for_no_other() 
 }
 
 #[tokio::test]
-async fn what_is_left_out_of_a_policy_stays_as_it_is() {
+async fn omitted_policy_fields_are_unchanged() {
     let api = Api::new(Fake::default());
     let path = "/api/v1/hubs/orders/lease/policy";
     ask(&api, "POST", path, json!({ "preferred": "west" })).await;
@@ -307,7 +307,7 @@ async fn what_is_left_out_of_a_policy_stays_as_it_is() {
 }
 
 #[tokio::test]
-async fn a_policy_is_set_although_a_move_ends_meanwhile_but_not_over_that_of_somebody_else() {
+async fn policy_update_survives_a_concurrent_move_but_not_a_concurrent_update() {
     async fn pause(meanwhile: fn(&mut Lease)) -> (u16, Value) {
         let mut leased = Leased::default();
         let now = &mut leased.now.get_mut().expect("nobody has it").0;
@@ -325,7 +325,7 @@ async fn a_policy_is_set_although_a_move_ends_meanwhile_but_not_over_that_of_som
 }
 
 #[tokio::test]
-async fn every_operation_answers_whoever_is_given_work() {
+async fn lease_operations_work_in_both_ownership_modes() {
     for ownership in ["one_site", "every_site"] {
         let api = Api::new(Fake::default());
         let path = |verb: &str| format!("/api/v1/hubs/orders/lease{verb}");
@@ -358,7 +358,7 @@ async fn activities_are_placed_by_name() {
 }
 
 #[tokio::test]
-async fn a_way_back_is_approved_under_the_name_of_who_asks_and_only_if_one_is_proposed() {
+async fn failback_is_approved_in_the_callers_name_and_only_if_proposed() {
     let path = "/api/v1/hubs/orders/lease/approve";
     let (status, problem) = ask(&Api::new(Fake::default()), "POST", path, Value::Null).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2078")), "{problem}");
@@ -405,7 +405,7 @@ async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
 }
 
 #[tokio::test]
-async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
+async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
     let api = Api::new(Fake::default());
     let path = "/api/v1/hubs/orders/lease/policy";
     for site in ["west", "north"] {
@@ -427,7 +427,7 @@ async fn what_a_policy_says_of_workers_gates_and_silence_is_read_and_shown() {
 }
 
 #[test]
-fn who_gives_a_hub_up_gives_it_to_a_site_that_answers() {
+fn released_hub_goes_to_a_reachable_site() {
     let mut status = Leased::default().status("orders").expect("a hub");
     assert_eq!(successors(&status), ["west"]);
     status.lease.policy.preferred = Some("north".to_owned());

@@ -1,6 +1,6 @@
-//! Locks that would never be given back, on a whole server: they are told of, and can be taken.
+//! Tests that a full server reports deadlocked and orphaned locks, and can release them.
 //!
-//! Not here: locks as they come and go (`engine`). These come as from a partition that was restored.
+//! The lock requests are injected as if they came from a restored partition.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,12 +31,12 @@ async fn until_locked(client: &Client, wanted: &Value) {
     assert!(so.is_ok(), "{}", told().await);
 }
 
-/// Two executions that never were wait for each other.
+/// Lock requests of two nonexistent executions that wait for each other.
 fn circle() -> Vec<Message> {
     vec![asks("x", ["@k@a", "@k@b"]), asks("y", ["@k@b", "@k@a"])]
 }
 
-/// A server with a hub of one partition that is sent these.
+/// Starts a server with a one-partition hub, and injects the messages.
 async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     let server = Server::start(config(), platform).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -44,7 +44,7 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     let hub = server.node().hub("default").await.expect("it is there");
     let lineage = hub.feed(PartitionId(0)).await.expect("it is led").lineage;
     let mut asked = Vec::new();
-    // A few at a time: an entry begins again for each row that it misses.
+    // Small batches, because applying an entry restarts for each row that is not loaded.
     for (first, some) in (1_u64..).step_by(40).zip(messages.chunks(40)) {
         let (hub, messages) = (Arc::clone(&hub), some.to_vec());
         let sent = ReceiveMessages {
@@ -62,7 +62,7 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     (server, client)
 }
 
-/// One that has the [`circle`].
+/// Starts a server with the deadlock from [`circle`].
 async fn deadlocked(platform: Platform) -> (Server, Client) {
     let (server, client) = planted(platform, &circle()).await;
     let both = ["orphaned", "deadlock"];
@@ -70,7 +70,7 @@ async fn deadlocked(platform: Platform) -> (Server, Client) {
     (server, client)
 }
 
-/// The machine's clock, with a wall that is so many seconds ahead.
+/// The system clock, with wall time advanced by a number of seconds.
 #[derive(Debug)]
 struct Ahead(Arc<dyn Clock>, AtomicU64);
 
@@ -84,7 +84,7 @@ impl Clock for Ahead {
     }
 }
 
-/// Until status, health and metrics all tell of so many locks with each trouble.
+/// Waits until status, health and metrics all report `count` locks with each issue.
 async fn until_told(server: &Server, client: &Client, count: usize) {
     let told = async || {
         let status = client.get("/api/v1/status").await.1["warnings"].to_string();
@@ -116,7 +116,7 @@ async fn troubled_locks_reach_status_health_and_metrics_once_they_are_a_minute_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
+async fn deadlocked_and_orphaned_locks_are_reported_and_released() {
     let (server, client) = deadlocked(platform(&SimDisk::new(1))).await;
     let (_, first) = client.get(&format!("{LOCKED}&limit=1")).await;
     assert_eq!(first["entities"][0]["locked_by"]["codes"], json!(["OL-3014", "OL-3015"]));
@@ -126,7 +126,7 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
     let grpc = TaskHubSidecarServiceClient::connect(format!("http://{}", server.grpc()[0])).await;
     let mut grpc = grpc.expect("it listens");
     let clean = proto::CleanEntityStorageRequest { release_orphaned_locks: true, ..Default::default() };
-    // Each goes on to the one that waited for it.
+    // Each released lock passes to its waiter.
     for released in [2, 2, 0] {
         let cleaned = grpc.clean_entity_storage(clean.clone()).await.expect("it is answered").into_inner();
         assert_eq!(cleaned.orphaned_locks_released, released);
@@ -138,7 +138,7 @@ async fn a_deadlock_and_locks_of_nobody_are_told_of_and_taken() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
-    // Their entities come before those of the circle.
+    // These entities sort before those of the deadlock.
     let other = |it: usize| asks(&format!("i{it}"), [&format!("@a@{it}"), &format!("@b@{it}")]);
     let messages: Vec<Message> = (0..1_000).map(other).chain(circle()).collect();
     let (server, client) = planted(platform(&SimDisk::new(1)), &messages).await;

@@ -1,7 +1,6 @@
 //! The HTTP API of a whole server: real partitions and listeners, a simulated disk.
 //!
-//! Not here: what each endpoint refuses (`tests`). No worker is connected, so instances stay
-//! pending and say why.
+//! No worker is connected, so instances stay pending and report why. Request validation is covered in `tests`.
 
 use std::sync::Arc;
 
@@ -34,7 +33,7 @@ fn platform(disk: &SimDisk) -> Platform {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_started_instance_is_shown_listed_counted_held_ended_and_purged() {
+async fn instance_is_started_read_listed_counted_suspended_terminated_and_purged() {
     let disk = SimDisk::new(1);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -133,7 +132,7 @@ async fn a_key_repeated_after_a_restart_starts_nothing_new() {
         stream.write_all(request.as_bytes()).await.expect("the server reads");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.expect("the answer is text");
-        // A repeat gets the answer of the first.
+        // A retry gets the original response.
         assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
         let (_, hubs) = client.get("/api/v1/hubs").await;
         assert_eq!(hubs["hubs"][0]["instances"]["pending"], 1, "{hubs}");
@@ -142,7 +141,7 @@ async fn a_key_repeated_after_a_restart_starts_nothing_new() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_hub_is_brought_back_with_its_instances_or_removed() {
+async fn deleted_hub_is_undeleted_with_its_instances_or_removed() {
     let disk = SimDisk::new(3);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -167,7 +166,7 @@ async fn a_deleted_hub_is_brought_back_with_its_instances_or_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stop_does_not_wait_for_those_who_wait() {
+async fn pending_waits_do_not_delay_shutdown() {
     let disk = SimDisk::new(4);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -181,7 +180,7 @@ async fn a_stop_does_not_wait_for_those_who_wait() {
         }
     };
     let is_waited_for = tokio::time::timeout(std::time::Duration::from_secs(60), is_waited_for);
-    // Polled until the server has its request, so that the stop meets it in flight.
+    // Poll until the server has the request, so that it is in flight at shutdown.
     let mut waiting = std::pin::pin!(waiting);
     tokio::select! {
         biased;
@@ -194,7 +193,7 @@ async fn a_stop_does_not_wait_for_those_who_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_is_told_when_the_hub_is_deleted() {
+async fn wait_ends_when_the_hub_is_deleted() {
     let server = Server::start(config(), platform(&SimDisk::new(4))).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await;
@@ -215,7 +214,7 @@ async fn who_waits_is_told_when_the_hub_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_from_starting() {
+async fn hub_half_created_on_a_full_disk_has_an_unknown_outcome_and_does_not_block_startup() {
     let disk = SimDisk::new(4);
     let mut small = config();
     (small.storage.segment_bytes, small.storage.checkpoint_bytes) = (1 << 20, 1 << 20);
@@ -253,7 +252,7 @@ async fn a_hub_that_finds_no_room_is_not_said_to_be_nothing_and_keeps_no_node_fr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_under_a_new_id_keeps_an_input_that_is_no_json() {
+async fn restart_under_a_new_id_keeps_a_non_json_input() {
     let server = Server::start(config(), platform(&SimDisk::new(4))).await.expect("it starts");
     let client = Client(server.http()[0]);
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default"}))).await;
@@ -270,7 +269,7 @@ async fn a_restart_under_a_new_id_keeps_an_input_that_is_no_json() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_holds_everything_and_survives_no_zone() {
+async fn single_node_holds_all_replicas_and_tolerates_no_zone_loss() {
     let disk = SimDisk::new(5);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -296,7 +295,7 @@ async fn a_node_alone_holds_everything_and_survives_no_zone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_creates_a_hub_is_in_the_audit_log() {
+async fn hub_creation_is_audited_with_its_caller() {
     let server = Server::start(config(), platform(&SimDisk::new(10))).await.expect("it starts");
     let client = Client(server.http()[0]);
     for code in [201, 409] {
@@ -327,7 +326,7 @@ async fn a_purge_by_filter_is_in_the_audit_log_before_it_begins_and_with_its_out
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no_other_way() {
+async fn plan_applies_as_previewed_or_not_at_all_and_a_locked_cluster_requires_one() {
     let disk = SimDisk::new(1);
     let server = Server::start(config(), platform(&disk)).await.expect("it starts");
     let client = Client(server.http()[0]);
@@ -390,7 +389,7 @@ async fn a_plan_does_what_was_looked_at_or_nothing_and_a_locked_cluster_knows_no
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_locked_cluster_drains_pauses_and_trusts_as_its_file_says() {
+async fn locked_cluster_takes_drains_pauses_and_trust_from_its_specification() {
     let server = Server::start(config(), platform(&SimDisk::new(9))).await.expect("it starts");
     let client = Client(server.http()[0]);
     let call = async |specification: &Value, plan: Option<&str>| {

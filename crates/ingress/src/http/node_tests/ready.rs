@@ -1,6 +1,6 @@
-//! What a whole server answers while its node has not read its data yet.
+//! Tests a server's responses before its node has loaded its data.
 //!
-//! Not here: a node that hears too few seeds (`node`). The start is held where it takes the lock of the log.
+//! Startup is paused where it locks the WAL.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, Notify};
 
 use super::*;
 
-/// A disk that gives no lock while somebody holds `gate`.
+/// A disk on which locking blocks while `gate` is held.
 #[derive(Debug)]
 struct Gated {
     disk: SimDisk,
@@ -62,7 +62,7 @@ impl Disk for Gated {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_healthy_while_it_starts_and_ready_only_when_queries_work() {
-    // A server tells its port when it has started. Others take theirs on another address.
+    // A server reports its port only after startup, so pick one on an address that other tests do not use.
     let free = TcpListener::bind("127.0.0.2:0").await.expect("a free port");
     let client = Client(free.local_addr().expect("it is bound"));
     drop(free);

@@ -63,7 +63,7 @@ pub(super) fn unused_input(method: &str, route: &str) -> UnusedInput {
     })
 }
 
-/// The description as a page without scripts.
+/// Renders the document as an HTML page without scripts.
 pub(super) fn page() -> String {
     let mut page = "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Outlast API</title>\
         <h1>Outlast API</h1><p>The full description, for tools: <a href=\"openapi.json\">openapi.json</a>.</p><dl>"

@@ -166,7 +166,7 @@ mod tests {
     use crate::http::tests::{Api, Fake};
 
     #[tokio::test]
-    async fn readiness_is_the_node_s_and_health_is_the_process_s() {
+    async fn readiness_reflects_the_node_and_health_the_process() {
         for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009"), ("log", "OL-S001")] {
             let api = Api::new(Fake::without(lacks));
             assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_balancer_needs_no_host_to_ask_for_readiness_and_nothing_else_is_told_without() {
+    async fn only_probes_are_served_without_a_host() {
         let status = async |path| {
             let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
             Api::with(&[]).send(request).await.status

@@ -29,7 +29,7 @@ async fn a_start_is_one_command_with_the_input_as_it_was_sent() {
 }
 
 #[tokio::test]
-async fn a_repeat_with_the_same_key_asks_for_the_same_instance() {
+async fn retry_with_the_same_key_targets_the_same_instance() {
     let api = Api::replying(Reply::Done);
     for _ in 0..2 {
         let request = request("POST", "/api/v1/hubs/orders/instances")
@@ -83,7 +83,7 @@ async fn the_same_key_for_another_instance_is_another_start() {
 }
 
 #[tokio::test]
-async fn waiting_tells_finished_from_not_yet() {
+async fn wait_distinguishes_finished_from_unfinished() {
     let api = Api::with(&[("done", Status::Failed), ("open", Status::Suspended)]);
     let status =
         async |id: &str| api.get(&format!("/api/v1/hubs/orders/instances/{id}/wait?timeout=1")).await.status;
@@ -119,7 +119,7 @@ async fn lists_are_paged_by_cursors_of_their_own() {
 }
 
 #[tokio::test]
-async fn every_answer_has_the_headers_that_protect_a_browser() {
+async fn every_response_has_browser_security_headers() {
     let api = Api::with(&[]);
     for path in ["/healthz", "/api/v1/docs", "/nowhere"] {
         let headers = api.get(path).await.headers;

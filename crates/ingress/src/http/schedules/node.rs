@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn ticks_that_wait_beyond_the_end_of_their_schedule_still_get_a_change() {
+    async fn schedule_with_pending_ticks_can_be_updated_after_its_end() {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
@@ -144,10 +144,10 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_key_is_answered_alike_after_the_schedules_end_and_refused_with_another_schedule() {
+    async fn retry_after_the_end_time_succeeds_but_key_reuse_for_another_schedule_fails() {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-        // A new cluster keeps no fingerprints until it has raised its edition.
+        // A new cluster stores no fingerprints until it has raised its cluster version.
         until(async || member.node.gateway().agreed().edition() == engine::catalog::EDITION).await;
         let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
         let put_at = async |now, key: &str, every| {

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_of_seven_digits_is_the_same_when_it_is_written_back() {
+    fn start_time_with_seven_fractional_digits_round_trips() {
         let start = |at: &str| {
             let new = serde_json::json!({ "orchestration": "Report", "every": "1s", "start_at": at });
             spec(serde_json::from_str(&new.to_string()).expect("a schedule"), Timestamp::ZERO)

@@ -32,11 +32,11 @@ use tonic::codegen::Service as _;
 use super::convert::stored_json;
 use super::*;
 
-/// A made-up node: one hub `orders` and the instances it is given.
+/// A fake node with one hub, `orders`, and the given instances.
 pub(super) struct Fake {
-    /// What it needs and does not have: `data`, `seeds`, `patience` or `time`.
+    /// The simulated shortage: `data`, `seeds`, `patience` or `time`.
     lacks: &'static str,
-    /// The reply to every command; `None`: what the instance it is about suggests.
+    /// The reply to every command. With `None`, it follows from the target instance.
     reply: Option<Reply>,
     instances: BTreeMap<String, Instance>,
     history: Vec<HistoryEvent>,
@@ -82,7 +82,7 @@ fn event(number: u64) -> HistoryEvent {
 }
 
 impl Fake {
-    /// A node that lacks something that it needs: `data`, `seeds` or `patience`.
+    /// A node that lacks `data`, `seeds` or `patience`.
     pub(super) fn without(lacks: &'static str) -> Self {
         Self { lacks, ..Self::default() }
     }
@@ -107,7 +107,7 @@ impl Fake {
     }
 }
 
-/// What a partition would say that has this instance.
+/// Models the reply of a partition that holds this instance.
 fn natural_reply(instance: Option<&Instance>, id: InstanceId, command: &Command) -> Reply {
     let by = LogId { term: 1, index: 7 };
     match (command, instance.map(|instance| instance.status.is_final())) {
@@ -242,7 +242,7 @@ impl Api {
         self.send(request(method, path).body(Body::empty()).expect("a request")).await
     }
 
-    /// What was written down in the audit log, as text.
+    /// The recorded audit events, as text.
     pub(super) fn noted(&self) -> String {
         format!("{:?}", self.node.noted.lock().expect("no test panics with the lock"))
     }
@@ -257,7 +257,7 @@ pub(super) fn request(method: &str, path: &str) -> http::request::Builder {
 }
 
 #[tokio::test]
-async fn the_description_and_the_routes_agree() {
+async fn openapi_document_matches_the_routes() {
     let api = Api::with(&[("x", Status::Completed)]);
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     assert_eq!(document["openapi"].as_str().map(|version| &version[..3]), Some("3.1"));
@@ -301,14 +301,14 @@ async fn every_refusal_is_a_problem_with_code_and_next_step() {
 }
 
 impl Api {
-    /// A node that answers every command so.
+    /// A node that gives this reply to every command.
     pub(super) fn replying(reply: Reply) -> Self {
         Self::new(Fake { reply: Some(reply), ..Fake::default() })
     }
 }
 
 #[tokio::test]
-async fn bad_requests_are_told_apart() {
+async fn bad_requests_get_distinct_errors() {
     let api = Api::with(&[]);
     let start = "/api/v1/hubs/orders/instances";
     let body = |kind: &'static str, text: String| {
@@ -369,7 +369,7 @@ async fn an_id_with_a_slash_is_one_segment() {
 }
 
 #[tokio::test]
-async fn stored_values_go_out_as_they_are() {
+async fn stored_values_are_returned_verbatim() {
     let api = Api::with(&[("x", Status::Completed)]);
     let reached = api.get("/api/v1/hubs/orders/instances/x").await;
     assert!(reached.text.contains(r#""input":{"big": 12345678901234567890123}"#), "{}", reached.text);
@@ -378,7 +378,7 @@ async fn stored_values_go_out_as_they_are() {
 }
 
 #[tokio::test]
-async fn removing_a_hub_for_good_needs_its_name_again() {
+async fn permanent_hub_removal_requires_repeating_the_name() {
     let api = Api::with(&[]);
     assert_eq!(api.plain("DELETE", "/api/v1/hubs/orders").await.json()["state"], "deleted");
     assert_eq!(api.plain("POST", "/api/v1/hubs/orders/undelete").await.json()["state"], "active");
@@ -389,7 +389,7 @@ async fn removing_a_hub_for_good_needs_its_name_again() {
 }
 
 #[tokio::test]
-async fn what_is_not_purged_is_told_apart() {
+async fn failed_purges_get_distinct_errors() {
     let instances = BTreeMap::from([("open".to_owned(), instance("open", Status::Running))]);
     let api = Api::new(Fake { reply: Some(Reply::Purged { count: 0 }), instances, ..Fake::default() });
     let code =

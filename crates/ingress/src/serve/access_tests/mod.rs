@@ -1,7 +1,7 @@
-//! A server that others can reach: encrypted, and each caller may do what his roles say, on his task hubs.
+//! Tests TLS, authentication and authorization by role and task hub.
 //!
-//! The matrix asks the running server for every call and route, as each role: on a task hub of its own, on
-//! another, and let in for all. Not here: the published SDKs and the command line (black-box tests).
+//! The matrix test calls every method and route on a running server as each role, with a credential for that hub, for
+//! another hub and for all hubs.
 
 mod reach;
 mod roles;
@@ -36,7 +36,7 @@ use crate::auth::NEWCOMERS_MAX;
 use crate::grpc::Rpc;
 use crate::http::permits::{Need, PERMITS};
 
-/// How long anything may take.
+/// Timeout for every step.
 const DEADLINE: Duration = Duration::from_secs(60);
 const OWN: &str = "own";
 const OTHER: &str = "other";
@@ -47,7 +47,7 @@ fn put(disk: &dyn Disk, path: &str, text: &str) {
     file.write_at(text.as_bytes(), 0).expect("it is written");
 }
 
-/// A server that asks everybody for a proof, and what its clients trust.
+/// A server that requires authentication, and its clients' trust roots.
 struct Guarded {
     server: Server,
     authority: CertificateAuthority,
@@ -87,7 +87,7 @@ impl Guarded {
         Self { server, authority, disk }
     }
 
-    /// Lets somebody in; his token is his name.
+    /// Creates a credential whose token is its name.
     async fn let_in(&self, name: &str, role: Role, hubs: &[&str]) {
         self.let_in_by(name, token_hash(name).to_vec(), role, hubs).await;
     }
@@ -105,7 +105,7 @@ impl Guarded {
         self.server.api.access().ask(&self.server.node).await.expect("the catalog answers");
     }
 
-    /// `shown`: a certificate and its key, where the client has one.
+    /// `shown` is the client's certificate and key, if any.
     async fn tls(
         &self,
         address: SocketAddr,
@@ -167,7 +167,7 @@ fn renew(disk: &dyn Disk, authority: &CertificateAuthority, now: Duration) -> St
     certificate
 }
 
-/// A function as the service that `tonic` wants.
+/// Wraps a function as a service for `tonic`.
 fn tower_service<F>(
     function: F,
 ) -> impl tonic::codegen::Service<
@@ -200,7 +200,7 @@ where
     Function(function)
 }
 
-/// Makes a call with an empty message, as whoever has this token.
+/// Calls a method with an empty message and this token.
 async fn call(channel: &Channel, rpc: Rpc, token: Option<&str>, hub: &str) -> Result<(), Status> {
     let mut request = tonic::Request::new(());
     let metadata = request.metadata_mut();
@@ -255,7 +255,7 @@ async fn send(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewhere() {
+async fn each_role_has_its_listed_permissions_only_on_its_own_hubs() {
     let guarded = Guarded::start().await;
     let (grpc, mut http) = (guarded.grpc().await, guarded.http().await);
     let mut wrong: Vec<String> = Vec::new();
@@ -276,7 +276,7 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewh
             for (method, path, need) in PERMITS.iter() {
                 let expected = match need {
                     Need::Nothing | Need::Authenticated => true,
-                    // Whoever is let in for some hubs is for nothing else.
+                    // A hub-scoped credential has no cluster-wide permissions.
                     Need::Node(action) => is_for_all && may(*action),
                     Need::Hub(action) | Need::HubOr(action, _) => may(*action),
                     Need::Somewhere(action) => grants(role).contains(action),
@@ -293,7 +293,7 @@ async fn each_role_may_do_what_the_table_says_on_its_own_hubs_and_nothing_elsewh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_security_admin_of_a_hub_lets_in_there_and_knows_of_nobody_else() {
+async fn hub_security_admin_manages_and_sees_only_that_hubs_credentials() {
     const ALL: &str = "/api/v1/credentials";
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
@@ -321,7 +321,7 @@ async fn the_security_admin_of_a_hub_lets_in_there_and_knows_of_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_proof_there_is_health_and_nothing_else() {
+async fn only_health_is_served_without_credentials() {
     let guarded = Guarded::start().await;
     assert!(guarded.server.locks_everybody_out().await, "there is no credential");
     guarded.let_in("ann", Role::Viewer, &[]).await;
@@ -336,7 +336,7 @@ async fn without_a_proof_there_is_health_and_nothing_else() {
     }
     assert_eq!(ask(&mut http, ("GET", "/healthz"), None, OWN).await.status(), 200);
     assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), Some("ann"), OWN).await.status(), 200);
-    // Nothing is said to who does not encrypt.
+    // Plaintext clients get no response.
     let plain = TaskHubSidecarServiceClient::connect(format!("http://{}", guarded.server.grpc()[0])).await;
     if let Ok(mut plain) = plain {
         plain.hello(()).await.expect_err("it is not encrypted");
@@ -345,7 +345,7 @@ async fn without_a_proof_there_is_health_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_guarded_address_at_loopback_asks_for_a_proof_and_the_open_one_beside_it_does_not() {
+async fn tls_loopback_listener_requires_credentials_and_the_open_one_does_not() {
     let settings = [
         ("grpc.listen_guarded", "127.0.0.1:0"),
         ("http.listen_guarded", "127.0.0.1:0"),
@@ -374,7 +374,7 @@ async fn a_guarded_address_at_loopback_asks_for_a_proof_and_the_open_one_beside_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_is_good_at_once_at_a_node_that_was_not_told_of_it() {
+async fn new_token_works_immediately_on_a_node_that_was_not_notified() {
     let guarded = Guarded::start().await;
     let mut http = guarded.http().await;
     guarded.let_in("ann", Role::Viewer, &[]).await;
@@ -410,7 +410,7 @@ async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
     let node = &guarded.server.node;
     let revoke = Command::RemoveCredential(RemoveCredential { name: "worker".to_owned() });
     node.change_layout(revoke).await.expect("the catalog answers");
-    // Nobody tells this node: it asks by itself.
+    // This node is not notified; it polls.
     let ended = tokio::time::timeout(DEADLINE, items.message()).await.expect("soon");
     assert_eq!(ended.expect_err("it is ended").code(), Code::Unauthenticated);
     assert_eq!(client.hello(()).await.expect_err("it is unknown").code(), Code::Unauthenticated);
@@ -457,7 +457,7 @@ async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn addresses_in_answers_are_as_secure_as_the_call_was() {
+async fn urls_in_responses_use_the_requests_scheme() {
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::Operator, &[]).await;
     let start = ("POST", "/runtime/webhooks/durabletask/orchestrators/Order");
@@ -467,7 +467,7 @@ async fn addresses_in_answers_are_as_secure_as_the_call_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_fills_the_audit_log_with_what_is_refused() {
+async fn rejected_requests_cannot_flood_the_audit_log() {
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
     let mut http = guarded.http().await;
@@ -483,7 +483,7 @@ async fn nobody_fills_the_audit_log_with_what_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_certificate_is_shown_and_a_spoilt_one_is_not() {
+async fn valid_certificate_is_reloaded_and_invalid_one_is_ignored() {
     let guarded = Guarded::start().await;
     let files = server::config::Tls {
         certificate: "/tls/server.pem".into(),
@@ -509,7 +509,7 @@ async fn a_new_certificate_is_shown_and_a_spoilt_one_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_proves_whoever_has_its_name() {
+async fn certificate_authenticates_as_the_credential_with_its_name() {
     let guarded = Guarded::start().await;
     let (key, now) = (new_key().expect("a key"), guarded.server.node.platform().clock.wall());
     let certificate = guarded.authority.sign(NodeId(2), &key.public, now).expect("a certificate");
@@ -528,7 +528,7 @@ async fn a_certificate_proves_whoever_has_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_says_nothing_keeps_nobody_waiting() {
+async fn idle_clients_do_not_block_others() {
     let guarded = Guarded::start().await;
     let config = guarded.server.node.config().clone();
     let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
@@ -571,7 +571,7 @@ async fn who_says_nothing_keeps_nobody_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_has_only_so_many_connections_that_have_proved_nothing() {
+async fn unauthenticated_connections_are_limited_per_address() {
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::Worker, &[OWN]).await;
     let config = guarded.server.node.config().clone();
@@ -582,7 +582,7 @@ async fn an_address_has_only_so_many_connections_that_have_proved_nothing() {
     let comes = async || {
         let speaks = async {
             let mut stream = guarded.tls(address, b"h2", None).await?;
-            // Or it would wait until the end of the handshake is acknowledged.
+            // Otherwise the write waits for the ACK of the last handshake message.
             stream.get_ref().0.set_nodelay(true)?;
             tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await?;
             std::io::Result::Ok(stream)

@@ -1,6 +1,5 @@
-//! Nobody gets further than his credential goes: not through a node, not under another's name, not after its end.
-//!
-//! Not here: what each role may do at each route (`roles`).
+//! Tests that a caller cannot exceed its credential by using a node as a proxy, by taking a reserved name, or after the
+//! credential ends.
 
 use futures_util::FutureExt as _;
 use serde_json::json;
@@ -9,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_operator_of_one_hub_has_no_node_post_anywhere() {
+async fn hub_operator_cannot_make_a_node_post_to_a_url() {
     let guarded =
         Guarded::start_with(&[("security.trust_loopback", "false"), ("location.site", "east")]).await;
     guarded.let_in("team", Role::Operator, &[OWN]).await;
@@ -55,7 +54,7 @@ async fn a_wait_over_http_ends_with_its_credential() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_credential_has_a_name_that_the_audit_log_gives_to_others() {
+async fn credentials_cannot_use_reserved_audit_names() {
     let guarded = Guarded::start().await;
     guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
     let mut http = guarded.http().await;
@@ -67,7 +66,7 @@ async fn no_credential_has_a_name_that_the_audit_log_gives_to_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_body_that_is_held_back_until_after_a_revocation_does_nothing() {
+async fn body_delayed_until_after_revocation_has_no_effect() {
     let guarded = Guarded::start().await;
     guarded.let_in("thief", Role::SecurityAdmin, &[]).await;
     let address = *guarded.server.http().last().expect("it listens");
@@ -92,7 +91,7 @@ async fn a_body_that_is_held_back_until_after_a_revocation_does_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_ends_when_the_authority_of_its_certificate_is_taken_away() {
+async fn connection_closes_when_its_certificates_ca_is_removed() {
     let guarded = Guarded::start().await;
     let now = guarded.server.node.platform().clock.wall();
     let next = CertificateAuthority::found(ClusterId([8; 16]), now).expect("an authority");

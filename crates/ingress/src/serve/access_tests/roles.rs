@@ -1,7 +1,7 @@
-//! Who may do what to the whole cluster, and what cannot be undone: written down by hand.
+//! An independent list of the roles allowed to run cluster-wide and irreversible operations.
 //!
-//! The matrix takes what it expects from the server's own tables, so a wrong line there passes it. Not here: credentials
-//! for some task hubs only (the matrix).
+//! The matrix test derives its expectations from the server's own tables, so it cannot catch a wrong entry there. It
+//! does cover hub-scoped credentials.
 
 use super::*;
 
@@ -11,7 +11,7 @@ const RECOVERY: &[Role] = &[Role::RecoveryAdmin];
 const DEPLOYER: &[Role] = &[Role::Deployer];
 const SECURITY: &[Role] = &[Role::SecurityAdmin];
 
-/// Requests, and who may make them of those who are let in for all task hubs.
+/// Requests, and the roles that may make them with a cluster-wide credential.
 const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("GET", "/metrics", READERS),
     ("GET", "/api/v1/status", READERS),
@@ -102,7 +102,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
 ];
 
 #[test]
-fn each_route_about_the_whole_cluster_is_written_down_here() {
+fn every_cluster_wide_route_is_listed() {
     for (method, path, need) in PERMITS.iter() {
         let is_here = WHO_MAY.iter().any(|line| (line.0, line.1) == (*method, *path));
         assert!(is_here || !matches!(need, Need::Node(_)), "{method} {path}");
@@ -110,7 +110,7 @@ fn each_route_about_the_whole_cluster_is_written_down_here() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_let_in_for_all_hubs_may_do_only_what_his_role_is_for() {
+async fn cluster_wide_credential_is_limited_to_its_role() {
     let guarded = Guarded::start().await;
     for role in ROLES {
         guarded.let_in(role_name(role), role, &[]).await;
@@ -129,7 +129,7 @@ async fn who_is_let_in_for_all_hubs_may_do_only_what_his_role_is_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_is_begun_afresh_only_by_who_is_operator_and_recovery_admin() {
+async fn creating_a_hub_afresh_requires_operator_and_recovery_admin() {
     let guarded = Guarded::start().await;
     let both = Command::CreateCredential(CreateCredential {
         name: "both".to_owned(),

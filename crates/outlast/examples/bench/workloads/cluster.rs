@@ -1,7 +1,6 @@
-//! Three nodes: what replicas cost the node that leads, and how long work stands still when it changes.
+//! Three nodes: the leader's cost of replication, and the pause when leadership changes.
 //!
-//! Messages between replicas are counted; processor time and pauses are reported. Not here: what idle partitions
-//! cost (`groups`).
+//! Replica message counts are asserted, and CPU time and pauses are reported. `groups` covers idle partitions.
 
 use std::time::{Duration, Instant};
 
@@ -15,13 +14,13 @@ use crate::process::Server;
 const MESSAGES: &str = "outlast_replica_messages_sent_total";
 const IN_FLIGHT: usize = 512;
 const TOTAL: usize = 5_000;
-/// To each of two followers: a commit's entries, word of how far is committed where no entries follow, and one
-/// question for all reads that came meanwhile.
+/// Per commit, to each of two followers: the entries, a commit index update if no entries follow, and one leadership
+/// check for all pending reads.
 const MESSAGES_MAX: f64 = 6.0;
 const MOVES: usize = 10;
 const LOSSES: usize = 5;
 
-/// What orchestrations cost a server, each in milliseconds, and how many messages it sent with each commit.
+/// Returns the server's CPU milliseconds per orchestration, and messages sent per commit.
 async fn cost(server: &Server) -> anyhow::Result<(f64, f64)> {
     let client = Client::new(&server.grpc)?;
     let worker = worker(server, Protocol::Published).start()?;
@@ -42,7 +41,7 @@ async fn sequences(client: &Client, total: usize) -> anyhow::Result<()> {
     .await
 }
 
-/// The node that leads the only partition, by its place.
+/// The index of the node that leads the only partition.
 fn leader(nodes: &[Server], asked: usize) -> anyhow::Result<usize> {
     until(|| {
         let leader = listed(&nodes[asked])?.first().and_then(|partition| partition["leader"].as_u64());
@@ -64,7 +63,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     Ok(told)
 }
 
-/// Starts orchestrations one after the other; how long the slowest took.
+/// Starts orchestrations sequentially and returns the highest latency.
 async fn slowest_of(client: Client, count: usize) -> anyhow::Result<Duration> {
     let mut slowest = Duration::ZERO;
     for _ in 0..count {
@@ -89,7 +88,7 @@ async fn moves(nodes: &[Server]) -> anyhow::Result<Duration> {
     Ok(slowest)
 }
 
-/// The longest time from a leader's death to the next answer, from a node that lives.
+/// The longest time from killing a leader to the next response from a live node.
 async fn losses(nodes: &mut [Server]) -> anyhow::Result<Duration> {
     let mut slowest = Duration::ZERO;
     for _ in 0..LOSSES {
@@ -99,7 +98,7 @@ async fn losses(nodes: &mut [Server]) -> anyhow::Result<Duration> {
         nodes[lost].kill()?;
         slowest = slowest.max(slowest_of(client.clone(), 1).await?);
         nodes[lost].restart()?;
-        // So that the one that was lost has what the next loss needs.
+        // Let the restarted node catch up before the next kill.
         slowest_of(client, 200).await?;
     }
     Ok(slowest)

@@ -1,8 +1,7 @@
-//! One entity and sixty-four who signal it, as fast as it takes them: how many operations share a batch
-//! and a commit.
+//! Sixty-four clients signal one entity at full speed. Measures operations per batch and per commit.
 //!
-//! An operation counts when the state that it led to is durable. Not here: calls, which wait for an
-//! orchestration's turn.
+//! An operation counts once its state change is durable. Calls, which wait for an orchestration's turn, are not
+//! measured.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +15,7 @@ pub(super) const SIGNALLERS: usize = 64;
 pub(super) const SIGNALS: usize = 40_000;
 /// Entity batches counted by the server.
 const BATCHES: &str = "outlast_entity_batches_total";
-/// Operations in a batch, and operations in a commit, at least on average: an eighth of the signallers.
-/// The faster a worker answers, the fewer signals have come meanwhile.
+/// Minimum average operations per batch and per commit: an eighth of the clients. A faster worker gets smaller batches.
 const PER_BATCH_MIN: f64 = 8.0;
 const PER_COMMIT_MIN: f64 = 8.0;
 
@@ -66,7 +64,7 @@ pub(super) fn tally_worker(server: &Server) -> Worker {
     worker(server, Protocol::Batched).entity::<Tally>()
 }
 
-/// Signals `key` so often and waits until all of it is in the state.
+/// Sends `count` signals to `key` and waits until its state reflects them all.
 pub(super) async fn signals(client: &Client, key: &str, count: usize) -> anyhow::Result<()> {
     let before = sum(client, key).await?;
     many(count, SIGNALLERS, |_| {

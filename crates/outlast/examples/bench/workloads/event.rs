@@ -1,7 +1,6 @@
-//! An event raised to a waiting orchestration, until its completion is seen: commits are counted.
+//! Counts the commits from raising an event until the waiting orchestration is seen to complete.
 //!
-//! The wait is open before the event is raised, as a client's would be. Not here: the start, which is
-//! over before anything is counted.
+//! The wait is open before the event is raised, as a client's would be. The start is not counted.
 
 use std::time::Instant;
 
@@ -11,7 +10,7 @@ use super::{Protocol, SYNCS, completed, wait_for_go, worker};
 use crate::process::Server;
 
 const RUNS: u32 = 200;
-/// Commits from raising to seeing the end: the event, the turn, and room for a record that rode alone.
+/// The event, the turn, and an allowance for a record that is committed separately.
 const COMMITS_MAX: f64 = 3.0;
 
 pub(crate) async fn run(server: Server) -> anyhow::Result<String> {

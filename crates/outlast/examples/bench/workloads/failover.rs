@@ -1,8 +1,8 @@
-//! The node that leads most is killed, again and again: how long until all partitions take starts again.
+//! Repeatedly kills the node with the most leaders, and measures the time until all partitions accept starts.
 //!
-//! The time is from the kill to the last acknowledgement, at a node that lives, with default settings. At last two
-//! nodes are killed, and `outlast status` is timed at the third. Instances are counted, times are reported. Not here:
-//! a leader that is moved on purpose (`cluster`).
+//! It runs from the kill to the last acknowledgement at a live node, with default settings. Finally two nodes are
+//! killed and `outlast status` is timed on the third. Instance counts are asserted, and times are reported. `cluster`
+//! covers planned leader moves.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,16 @@ use crate::process::Server;
 
 const PARTITIONS: usize = 6;
 const KILLS: usize = 100;
-/// Started at once after each kill: so many that each partition gets some.
+/// Concurrent starts after each kill, enough to reach every partition.
 const STARTS: usize = 48;
-/// How often a node that is left alone is asked how it is: before it has noticed, and after.
+/// Status requests to the lone survivor, covering the time before and after it detects the loss.
 const ASKS: usize = 5;
 
 fn id(number: usize) -> String {
     format!("after-kill-{number}")
 }
 
-/// The place of the node that leads most, as soon as all partitions have a leader and no replica lacks anything.
+/// The index of the node with the most leaders, once every partition has a leader and no replica lags.
 fn busiest(nodes: &[Server]) -> anyhow::Result<usize> {
     let is_whole = |partition: &Value| {
         let has_all =
@@ -33,14 +33,14 @@ fn busiest(nodes: &[Server]) -> anyhow::Result<usize> {
         !partition["leader"].is_null() && partition["replicas"].as_array().is_some_and(has_all)
     };
     let all = until(|| Ok(Some(listed(&nodes[0])?).filter(|all| all.iter().all(is_whole))))?;
-    // Nodes have their numbers from 1, in the order in which they came.
+    // Node ids start at 1, in join order.
     let leads = |place: &usize| {
         all.iter().filter(|partition| partition["leader"].as_u64() == Some(*place as u64 + 1)).count()
     };
     (0..nodes.len()).max_by_key(leads).context("there are nodes")
 }
 
-/// Waits until the catalog has three voters too, without which nobody serves for long.
+/// Waits until the catalog also has three voters. Nodes soon stop serving without it.
 fn can_lose_one(node: &Server) -> anyhow::Result<()> {
     until(|| {
         let hubs = node.ask(&["cluster", "plan"])?["hubs"].as_array().cloned().unwrap_or_default();
@@ -48,7 +48,7 @@ fn can_lose_one(node: &Server) -> anyhow::Result<()> {
     })
 }
 
-/// Starts the instances from this number on, all at once.
+/// Concurrently starts the instances numbered from `first`.
 async fn starts(client: &Client, first: usize) -> anyhow::Result<()> {
     many(STARTS, STARTS, |number| {
         let client = client.clone();
@@ -60,7 +60,7 @@ async fn starts(client: &Client, first: usize) -> anyhow::Result<()> {
     .await
 }
 
-/// Kills all nodes but the first: the longest that `outlast status` takes there.
+/// Kills all nodes but the first, and returns the slowest `outlast status` there.
 fn status_alone(nodes: &mut [Server]) -> anyhow::Result<Duration> {
     nodes[1..].iter_mut().try_for_each(Server::kill)?;
     let mut slowest = Duration::ZERO;

@@ -1,6 +1,6 @@
 //! One orchestration that calls a thousand activities at once: turns and commits are counted.
 //!
-//! Results that come together belong in one turn and one commit; one each would be a thousand.
+//! Results that arrive together must share a turn and a commit, or there would be a thousand of each.
 
 use std::time::Instant;
 

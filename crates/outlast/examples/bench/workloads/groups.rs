@@ -1,6 +1,6 @@
-//! Three nodes with 300 partitions that nobody uses: what each of them costs all the time.
+//! The standing cost of 300 idle partitions on three nodes.
 //!
-//! Messages are counted, processor time and memory are reported. Not here: partitions that work (`cluster`).
+//! Message counts are asserted, and CPU time and memory are reported. `cluster` covers busy partitions.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use crate::process::Server;
 const GROUPS: usize = 300;
 /// Messages to other replicas: `observe::metrics`.
 const MESSAGES: &str = "outlast_replica_messages_sent_total";
-/// Until leaders are even and files have given back their memory, and for how long it is looked then.
+/// Time for leaders to balance and files to release their memory, followed by the measurement period.
 const SETTLES: Duration = Duration::from_secs(45);
 const WATCHED: Duration = Duration::from_secs(20);
-/// Of one partition to its other replicas and back, in a second: each is heard every four, and asks every six how far
-/// the log is. Twice that, as leaders move to where they should be.
+/// Messages per partition and second, in both directions. Each replica exchanges a heartbeat every four seconds and
+/// asks for the log position every six. The bound is doubled to allow for leader balancing.
 const MESSAGES_MAX: f64 = 4.0;
 
-/// What the busiest of three nodes costs all the time, and how many messages leave all of them in a second.
+/// The standing cost of the busiest node, and the messages per second from all three.
 #[derive(Debug)]
 struct Cost {
-    /// Of a core.
+    /// Fraction of a core.
     share: f64,
     resident_bytes: u64,
     messages: f64,
@@ -31,7 +31,7 @@ async fn cost(partitions: usize) -> anyhow::Result<Cost> {
     tokio::time::sleep(SETTLES).await;
     let sent = || nodes.iter().map(|node| node.counter(MESSAGES)).sum::<anyhow::Result<u64>>();
     let used = || nodes.iter().map(Server::used).collect::<anyhow::Result<Vec<_>>>();
-    // To ask for a count costs more than a second of what is measured here.
+    // Reading a counter costs more than one second of idling.
     let (messages, before) = (sent()?, used()?);
     tokio::time::sleep(WATCHED).await;
     let (after, messages) = (used()?, sent()? - messages);

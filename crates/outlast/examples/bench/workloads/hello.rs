@@ -1,7 +1,7 @@
-//! 512 hello sequences in flight: what one costs when the machine is busy.
+//! The cost of a hello sequence under load, with 512 in flight.
 //!
-//! Processor time is that of server, worker and client together, because a protocol that saves on one
-//! side at the cost of another saves nothing. Not here: one at a time (`latency`).
+//! CPU time is summed over server, worker and client, so that moving cost between them saves nothing. `latency` runs
+//! one sequence at a time.
 
 use std::time::Instant;
 

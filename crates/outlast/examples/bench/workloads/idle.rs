@@ -1,7 +1,6 @@
-//! A server that nobody uses: memory and processor time, and how soon after the start of its process the
-//! first orchestration ends.
+//! An idle server's memory and CPU time, and the time from process start to the first completed orchestration.
 //!
-//! One hub exists, since the first orchestration made it. Not here: instances that wait (`waiting`).
+//! That orchestration creates the only hub. `waiting` covers waiting instances.
 
 use std::time::{Duration, Instant};
 

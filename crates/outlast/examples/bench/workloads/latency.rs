@@ -1,7 +1,6 @@
 //! One hello sequence at a time: commits are counted, latency is reported.
 //!
-//! Each step waits for the one before, so commits here are commits one after another. Not here: many
-//! at once (`hello`).
+//! Each step waits for the previous one, so the commits are sequential. `hello` runs many sequences at once.
 
 use std::time::Instant;
 
@@ -10,8 +9,8 @@ use outlast_sdk::Client;
 use super::{Protocol, SYNCS, hello_sequence, one, worker};
 use crate::process::Server;
 
-/// `commits_max` are those on the critical path of one hello sequence: the start, five activities, the
-/// end; without the activities where those do not wait for the log.
+/// `commits_max` bounds the commits on a sequence's critical path: the start, five activities and the end. The
+/// activities are excluded if they do not wait for the log.
 pub(crate) async fn run(server: Server, protocol: Protocol, commits_max: f64) -> anyhow::Result<String> {
     const RUNS: u32 = 200;
     let client = Client::new(&server.grpc)?;
@@ -30,7 +29,7 @@ pub(crate) async fn run(server: Server, protocol: Protocol, commits_max: f64) ->
     let sleeps = (server.sleeps()? - sleeps) as f64 / f64::from(RUNS);
     worker.stop().await;
     times.sort();
-    // A sync now and then belongs to a checkpoint or to an acknowledgement that waited alone.
+    // Allow for an occasional sync for a checkpoint or an unbatched acknowledgement.
     anyhow::ensure!(commits <= commits_max + 0.5, "{commits:.2} commits a sequence, more than {commits_max}");
     Ok(format!(
         "{commits:.2} commits and {sleeps:.1} wake-ups a sequence · p50 {:.2?} · p99 {:.2?}",

@@ -1,7 +1,7 @@
 //! Lists, filters and counts over a million instances that have completed: rows read are asserted,
 //! times are reported.
 //!
-//! `OUTLAST_BENCH_INSTANCES` makes it smaller for a look in between. Not here: what lists show.
+//! `OUTLAST_BENCH_INSTANCES` reduces the size for a quick run.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use super::many;
 use crate::process::Server;
 
 const INSTANCES: usize = 1_000_000;
-/// Of these, one in so many fails.
+/// One instance in this many fails.
 const FAILED_EVERY: usize = 10_000;
 /// Rows looked up in the tables: `observe::metrics`.
 const ROWS_READ: &str = "outlast_table_rows_read_total";
-/// A page is at most 100 instances, from 8 partitions, with a row of a list and up to four of its own each.
+/// A page has at most 100 instances from 8 partitions, each with one index row and up to four of its own.
 const ROWS_OF_A_PAGE_MAX: u64 = 8 * 101 * 6;
-/// One question reads one row of each partition.
+/// A count reads one row per partition.
 const ROWS_OF_COUNTS_MAX: u64 = 8;
 
 #[orchestration]
@@ -35,7 +35,7 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     fill(&server, instances).await?;
     let resident = |server: &Server| anyhow::Ok(server.used()?.resident_bytes as f64 / f64::from(1 << 20));
     let filled = resident(&server)?;
-    // What is still in memory from writing it would hide what a page reads.
+    // Rows still cached from writing would hide a page's reads.
     server.restart()?;
     let mut told = format!("{instances} instances");
     let pages = [
@@ -74,13 +74,13 @@ pub(super) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()
     Ok(())
 }
 
-/// How many rows a question reads, and how long it takes: the first time, when nothing is in memory.
+/// Returns the rows read and the duration of a query with cold caches.
 fn look(server: &Server, path: &str) -> anyhow::Result<(u64, Duration)> {
     let before = server.counter(ROWS_READ)?;
     let began = Instant::now();
     let answer = server.get(path)?;
     let time = began.elapsed();
-    // A refusal reads no rows.
+    // A rejected request would read no rows.
     anyhow::ensure!(answer.starts_with("HTTP/1.1 200"), "{path} is refused: {answer}");
     Ok((server.counter(ROWS_READ)? - before, time))
 }

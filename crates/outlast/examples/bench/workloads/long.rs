@@ -1,7 +1,7 @@
-//! A history of fifty thousand events: a turn costs what is new in it.
+//! With a history of fifty thousand events, a turn's cost must depend only on its new events.
 //!
-//! Counted twice. A worker that has kept the code is sent no history. One that has just come is sent all of it, as it is
-//! stored: nothing of the past is encoded again.
+//! Two cases are counted. A sticky worker is sent no history. A new worker is sent all of it as stored, without
+//! re-encoding.
 
 use std::time::{Duration, Instant};
 
@@ -12,16 +12,16 @@ use crate::process::Server;
 
 const WIDTH: u32 = 500;
 const ROUNDS: u32 = 25;
-/// Two halves of so many rounds, each activity scheduled and completed.
+/// Two halves of `ROUNDS` rounds, with two events per activity.
 const EVENTS: usize = 2 * (ROUNDS * WIDTH) as usize * 2;
 const SENT: &str = "outlast_work_items_sent_bytes_total";
 const COPIED: &str = "outlast_work_items_history_sent_bytes_total";
 const ENCODED: &str = "outlast_work_items_new_events_total";
-/// Bytes of a work item that are no history: ids, the token, the new events.
+/// Work item bytes other than history: ids, the token and new events.
 const REST_BYTES_MAX: u64 = 4 << 10;
-/// Bytes of a stored event, in the middle.
+/// Average bytes per stored event.
 const EVENT_BYTES_MAX: u64 = 64;
-/// How long half of it may take.
+/// Timeout for each half.
 const HALF_MAX: Duration = Duration::from_secs(120);
 
 #[orchestration]
@@ -42,7 +42,7 @@ async fn echo(_: ActivityContext, number: u32) -> Result<u32, Failure> {
     Ok(number)
 }
 
-/// What one turn has cost.
+/// The cost of one turn.
 #[derive(Debug, Clone, Copy)]
 struct Turn {
     sent: u64,
@@ -96,7 +96,7 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
     ))
 }
 
-/// Waits until the orchestration has come so far, and waits.
+/// Waits until the orchestration has finished this half and is waiting.
 async fn until_half(client: &Client, id: &str, half: u32) -> anyhow::Result<()> {
     let until = Instant::now() + HALF_MAX;
     while client.get(id).await?.is_none_or(|found| found.custom_status::<u32>().ok() != Some(half)) {
@@ -106,7 +106,7 @@ async fn until_half(client: &Client, id: &str, half: u32) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Has it take one turn in which nothing happens.
+/// Triggers and measures a turn that does nothing.
 async fn look(server: &Server, client: &Client, id: &str) -> anyhow::Result<Turn> {
     let until = Instant::now() + HALF_MAX;
     let read = || -> anyhow::Result<[u64; 3]> {

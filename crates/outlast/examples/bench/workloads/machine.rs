@@ -1,7 +1,6 @@
-//! What the machine itself takes: a call that does nothing, and a write that is made durable.
+//! The machine's baseline: a no-op call and a durable write.
 //!
-//! Figures of other workloads compare between machines only beside these. Not here: anything that
-//! Outlast could do better.
+//! Outlast cannot improve these. They are needed to compare other figures between machines.
 
 use std::io::Write as _;
 use std::time::Instant;
@@ -37,7 +36,7 @@ async fn calls(client: &Client, total: usize) -> anyhow::Result<()> {
     .await
 }
 
-/// Half of the writes of 4 KiB into a file that has its length already are durable within this.
+/// The median time to make a 4 KiB write durable in a preallocated file.
 fn sync_micros() -> anyhow::Result<u128> {
     let path = std::env::temp_dir().join(format!("outlast-bench-sync-{}", std::process::id()));
     let mut file = std::fs::File::create(&path)?;

@@ -1,7 +1,7 @@
-//! The workloads, one a file. Each takes a fresh server and gives one line of figures, or says which
-//! count is over its bound.
+//! The workloads, one per file. Each uses a fresh server, and returns a line of figures or the count that exceeded its
+//! bound.
 //!
-//! Not here: times as bounds. A slow machine is not a failure; one commit too many is.
+//! Only counts are bounded: a slow machine is not a failure, but an extra commit is.
 
 mod backup;
 mod cluster;
@@ -35,7 +35,7 @@ use tokio::task::JoinSet;
 
 use crate::process::Server;
 
-/// All of them, in the order in which they run: the short ones first.
+/// All workloads in run order, short ones first.
 pub(crate) const NAMES: [&str; 31] = [
     "machine",
     "idle",
@@ -142,16 +142,16 @@ async fn wait_for_go(ctx: Context, _: u32) -> Result<u32, Failure> {
     ctx.wait_event::<u32>("go").await
 }
 
-/// How a worker speaks.
+/// The worker protocol.
 #[derive(Debug, Clone, Copy)]
 enum Protocol {
-    /// As SDKs of other languages do: each answer is a call.
+    /// One call per response, like the SDKs for other languages.
     Published,
-    /// Outlast's own stream of lists.
+    /// Outlast's batched stream.
     Batched,
 }
 
-/// A worker with what most workloads run.
+/// A worker with the code that most workloads use.
 fn worker(server: &Server, protocol: Protocol) -> Worker {
     let worker = match protocol {
         Protocol::Published => Worker::new(&server.grpc).published_protocol(),

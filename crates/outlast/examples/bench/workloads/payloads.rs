@@ -1,7 +1,7 @@
-//! Values of a megabyte on their way through an orchestration: commits and bytes of the log are counted.
+//! Counts commits and WAL bytes for one-megabyte values that pass through an orchestration.
 //!
-//! A value passes four times: as the input, to the activity, as its result, as the output. Each time it costs
-//! the log its bytes once, and a commit for each half mebibyte. Not here: several at once, which share commits.
+//! A value passes four times: as input, activity input, activity result and output. Each pass logs it once, with a
+//! commit per half MiB. Concurrent values would share commits, and are not measured.
 
 use std::time::Instant;
 
@@ -13,9 +13,9 @@ use crate::process::Server;
 const RUNS: u32 = 20;
 const VALUE_BYTES: usize = 1_000_000;
 const PASSAGES: u32 = 4;
-/// Commits of a passage: two parts, and room for a record that rode alone.
+/// Commits per pass: two parts, and an allowance for a record that is committed separately.
 const COMMITS_MAX: f64 = 2.5;
-/// Bytes that the log is given for each byte of a value.
+/// WAL bytes per byte of a value.
 const LOG_PER_BYTE_MAX: f64 = 1.02;
 /// Bytes appended to the log, counted by the server.
 const LOGGED: &str = "outlast_log_written_bytes_total";
@@ -30,7 +30,7 @@ async fn shouted(_: ActivityContext, text: String) -> Result<String, Failure> {
     Ok(text.to_uppercase())
 }
 
-/// Another text each time: the same one is kept once.
+/// A different text each time, because identical payloads are deduplicated.
 fn text(number: u32) -> String {
     let word = format!("value {number:04} ");
     word.repeat(VALUE_BYTES / word.len())

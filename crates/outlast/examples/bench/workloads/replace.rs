@@ -1,8 +1,7 @@
-//! A replica is made anew from the others, or all those of a node: how fast the bytes arrive, and what callers notice
-//! meanwhile.
+//! Rebuilds one replica, or all of a node's, and measures the transfer rate and the effect on callers.
 //!
-//! The rate is from when the first new replica has its place until the last one votes. Bytes are counted, times are
-//! reported. Not here: replicas that only lack the end of the log.
+//! The rate covers the time from placing the first new replica until the last one votes. Bytes are counted, and
+//! times are reported. Catching up from the log is not measured.
 
 use std::time::{Duration, Instant};
 
@@ -14,19 +13,19 @@ use super::{Protocol, WAIT, hello_sequence, many, one, worker};
 use crate::cluster::{join, listed, start};
 use crate::process::Server;
 
-/// For how long calls are timed while nothing else goes on.
+/// Duration of the baseline latency measurement.
 const CALM: Duration = Duration::from_secs(5);
-/// Who asks without a pause takes a core from what is measured.
+/// Polling without a pause would take a core from the servers.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Of a node that is replaced: more than moves are begun at once, and than its leaders send long copies at once.
+/// Partitions on the replaced node. Exceeds the limits on concurrent moves and large snapshot transfers.
 const PARTITIONS: usize = 18;
-/// Bytes of rows that a node has got by copies.
+/// Snapshot bytes that a node has received.
 const COPIED: &str = "outlast_replica_copied_bytes_total";
 
-/// Megabytes that a node has got, and how many a second.
+/// Megabytes received by a node, in total and per second.
 type Moved = anyhow::Result<(f64, f64)>;
 
-/// Nobody runs it: its inputs stay in the rows.
+/// No worker runs it, so its inputs stay in the rows.
 #[orchestration]
 async fn stored(_: Context, _text: String) -> Result<u32, Failure> {
     Ok(0)
@@ -44,23 +43,23 @@ pub(super) async fn fill(client: &Client, values: usize, value_bytes: usize) -> 
     .await
 }
 
-/// Makes the third node's replica anew.
+/// Rebuilds the third node's replica.
 pub(super) async fn rebuild(nodes: &[Server]) -> Moved {
     let before = nodes[2].counter(COPIED)?;
     nodes[0].ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
     arrival(nodes, 2, before).await
 }
 
-/// Drains the node at one place and lets the one at another, which is drained and empty, take all that it holds.
+/// Drains node `from`, and moves all its replicas to node `to`, which is drained and empty.
 async fn exchange(nodes: &[Server], from: usize, to: usize) -> Moved {
     let before = nodes[to].counter(COPIED)?;
-    // In this order nothing is moved only to even out what nodes hold.
+    // This order avoids moves that only rebalance.
     nodes[0].ask(&["node", "drain", &format!("n{}", from + 1), "--force"])?;
     nodes[0].ask(&["node", "resume", &format!("n{}", to + 1)])?;
     arrival(nodes, to, before).await
 }
 
-/// Waits until the node at a place votes in all partitions. `before`: the bytes that it had got until then.
+/// Waits until node `to` votes in all partitions. `before` is its earlier count of received bytes.
 async fn arrival(nodes: &[Server], to: usize, before: u64) -> Moved {
     until(&nodes[0], "a replica has its place", |all| all.iter().any(|one| is_on(one, to))).await?;
     let began = Instant::now();
@@ -70,13 +69,13 @@ async fn arrival(nodes: &[Server], to: usize, before: u64) -> Moved {
     Ok((megabytes, megabytes / took.as_secs_f64()))
 }
 
-/// Whether a replica of a partition is to be on the node at this place. Nodes have their numbers from 1.
+/// Whether a partition has a replica placed on the node with this index. Node ids start at 1.
 fn is_on(partition: &Value, place: usize) -> bool {
     let is_there = |replica: &Value| replica["node"].as_u64() == Some(place as u64 + 1);
     partition["replicas"].as_array().is_some_and(|replicas| replicas.iter().any(is_there))
 }
 
-/// Whether the three replicas that a partition is to have vote, and no others.
+/// Whether a partition's voters are exactly its three placed replicas.
 fn has_settled(partition: &Value) -> bool {
     let (Some(replicas), Some(voters)) = (partition["replicas"].as_array(), partition["voters"].as_array())
     else {
@@ -94,7 +93,7 @@ async fn until(node: &Server, what: &str, is_so: impl Fn(&[Value]) -> bool) -> a
     Ok(())
 }
 
-/// The slowest of a hundred, of sequences one after the other for as long as something else goes on.
+/// The p99 latency of sequences run one at a time until `other` completes.
 async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> anyhow::Result<(Duration, T)> {
     let (client, (over, mut is_over)) = (client.clone(), oneshot::channel());
     let calls = tokio::spawn(async move {
@@ -108,34 +107,34 @@ async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> a
         anyhow::Ok(took[took.len() * 99 / 100])
     });
     let outcome = other.await;
-    // Calls that have failed say why.
+    // If the calls have failed, their task returns the error.
     let _failed = over.send(());
     Ok((calls.await??, outcome))
 }
 
-/// One replica. Its partition has so many instances, with inputs of so many bytes.
+/// Rebuilds one replica, whose partition has `values` instances with inputs of `value_bytes`.
 pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let nodes = start(1)?;
-    // The first is called, the second leads, the third is replaced.
+    // The first node takes the calls, the second leads, and the third is replaced.
     nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
     measure(&nodes[0], (values, value_bytes), rebuild(&nodes), rebuild(&nodes)).await
 }
 
-/// All replicas of a node: a fourth takes the third's place, and gives it back. The hub has so many instances.
+/// Moves all of the third node's replicas to a fourth and back. The hub has `values` instances.
 pub(crate) async fn run_node(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let mut nodes = start(PARTITIONS)?;
     nodes.push(join(&nodes[0], "n4")?);
     nodes[0].ask(&["node", "drain", "n4"])?;
     until(&nodes[0], "n4 is empty", |all| all.iter().all(|one| !is_on(one, 3) && has_settled(one))).await?;
     let back = async {
-        // The third removes what it had first.
+        // Let the third node delete its old replicas first.
         tokio::time::sleep(CALM).await;
         exchange(&nodes, 3, 2).await
     };
     measure(&nodes[0], (values, value_bytes), exchange(&nodes, 2, 3), back).await
 }
 
-/// Fills the hub through a node, and moves the same bytes twice: beside calls, and then alone.
+/// Fills the hub through a node, and moves the same bytes twice: under load, then idle.
 async fn measure(
     node: &Server,
     (values, value_bytes): (usize, usize),
@@ -145,7 +144,7 @@ async fn measure(
     let client = Client::new(&node.grpc)?;
     let worker = worker(node, Protocol::Published).start()?;
     fill(&client, values, value_bytes).await?;
-    // The tables are still taking in what was filled in, which would flatter the comparison.
+    // The tables are still absorbing the fill, which would inflate the baseline.
     slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (busy, beside_calls) = slowest_during(&client, first).await?;

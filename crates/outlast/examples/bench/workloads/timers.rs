@@ -1,10 +1,10 @@
 //! Ten thousand orchestrations whose timers are due at one instant: none fires early, commits are
 //! shared, lateness is reported.
 //!
-//! Lateness is what the worker sees: from the due time to when it runs the turn in which the timer had
-//! fired. The time stamped on that turn would flatter: turns that are handed out in one round of the
-//! server carry the time of its beginning. The worker takes all turns at once, over its own stream, and
-//! no client waits meanwhile: ten thousand waits would be measured instead.
+//! Lateness is measured at the worker, from the due time until it runs the turn with the fired timer. The turn's
+//! timestamp would understate it, because turns dispatched in one server round carry that round's start time. The
+//! worker takes all turns at once over the batched stream. No client waits, since ten thousand waits would dominate the
+//! result.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -22,7 +22,7 @@ const COMMITS_MAX: u64 = 2_000;
 /// Orchestrations ended, counted by the server.
 const ENDED: &str = "outlast_instances_completed_total";
 
-/// How late each woke, in microseconds: by the clock, and by the time stamped on its turn.
+/// Each timer's lateness in microseconds, by the clock and by its turn's timestamp.
 static LATE: Mutex<Vec<(i64, i64)>> = Mutex::new(Vec::new());
 
 /// Sleeps until a time in microseconds since 1970.

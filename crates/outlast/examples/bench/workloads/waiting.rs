@@ -1,8 +1,7 @@
-//! Many instances that wait for an event: what each costs, before and after a restart.
+//! The cost of an instance that waits for an event, before and after a restart.
 //!
-//! Memory is what stays once everything is in the tables: that is how instances wait. The restart is
-//! a SIGKILL with work in the log, so that there is something to replay. Not here: raising the event
-//! (`event`).
+//! Memory is measured once everything is in the tables, the steady state of waiting instances. The restart follows a
+//! SIGKILL with WAL entries to replay. `event` covers raising the event.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +17,7 @@ const LATE: usize = 2_000;
 const BYTES_MAX: f64 = 300.0;
 /// Changed rows that are only in memory and in the log.
 const UNSTORED: &str = "outlast_rows_unstored_bytes";
-/// How long memory that was freed may take to go back to the system.
+/// Time allowed for freed memory to return to the OS.
 const CALM: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
@@ -64,7 +63,7 @@ async fn start(client: &Client, instances: usize) -> anyhow::Result<()> {
     .await
 }
 
-/// What is resident once everything is in the tables.
+/// Resident bytes once everything is in the tables.
 async fn quiet(server: &Server) -> anyhow::Result<u64> {
     let began = Instant::now();
     while server.counter(UNSTORED)? > 0 {

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_approves_a_credential_reads_its_roles_by_name() {
+    fn credential_approval_shows_roles_by_name() {
         let told = |verb| detail(verb, "roles 1,5,9 hubs a,b");
         assert_eq!(told("create-credential"), "roles viewer,recovery-admin,9 hubs a,b");
         assert_eq!(told("break-lock"), "roles 1,5,9 hubs a,b", "a reason is shown as it was given");

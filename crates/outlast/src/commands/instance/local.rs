@@ -58,7 +58,7 @@ mod tests {
     use crate::cli::Form;
 
     #[test]
-    fn an_age_that_nobody_knows_is_not_a_small_one() {
+    fn unknown_age_is_not_treated_as_small() {
         let look = Look { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
         let written_at = "2026-11-21T09:59:18Z".to_owned();
         let mut as_of =

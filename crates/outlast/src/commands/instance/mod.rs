@@ -106,13 +106,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_of_a_value_stay_as_they_are_written() {
+    fn payload_numbers_keep_their_digits() {
         let text = r#"{"amount":10.10,"id":12345678901234567890123}"#;
         assert_eq!(value(text).unwrap().to_string(), text);
     }
 
     #[test]
-    fn value_that_is_no_json_is_wrong_usage() {
+    fn invalid_json_is_a_usage_error() {
         assert_eq!(value("{\"a\": 1}").unwrap().get(), "{\"a\":1}");
         assert_eq!(value("hello").unwrap_err().exit(), Exit::Usage);
         assert_eq!(value("@/no/such/file").unwrap_err().exit(), Exit::Usage);

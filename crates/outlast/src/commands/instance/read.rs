@@ -15,9 +15,9 @@ use crate::commands::pages::{self, at_least_one};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column, wide};
 
-/// Letters of a value in a table's cell.
+/// Characters of a value in a table cell.
 const VALUE_LETTERS_MAX: usize = 60;
-/// Letters of what an instance waits for in a list.
+/// Characters of an instance's waiting reason in a list.
 const WAITING_LETTERS_MAX: usize = 48;
 /// How long one request waits before the next is made.
 const WAIT_PIECE: Duration = Duration::from_secs(30);

@@ -14,7 +14,7 @@ use crate::commands::batch::{self, Outcome};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column};
 
-/// How long `--wait` waits unless told otherwise.
+/// Default timeout of `--wait`.
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Arguments of `outlast instance start`.
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn body_holds_only_what_was_said() {
+    fn body_contains_only_the_given_options() {
         let start = Start {
             name: "order".to_owned(),
             id: None,

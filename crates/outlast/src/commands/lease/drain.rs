@@ -124,7 +124,7 @@ pub(super) async fn resume(site: String, dry_run: bool, global: &Global) -> Resu
     Ok(Exit::Done)
 }
 
-/// A failure at one of the hubs, after so many were `done`.
+/// The error for a failure at one hub after `done` others succeeded.
 fn stopped(failed: Failed, hubs: &[String], done: usize, dry_run: bool) -> Failed {
     if dry_run || done == 0 { failed } else { failed.after(done, hubs.len(), &hubs[done]) }
 }
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_drain_that_ends_half_way_does_not_say_that_nothing_was_changed() {
+    fn partial_drain_does_not_claim_that_nothing_changed() {
         let hubs = ["mails", "orders"].map(str::to_owned);
         let failed = Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, "no");
         assert_eq!(stopped(failed.clone(), &hubs, 1, false).exit(), Exit::OutcomeUnknown);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_has_not_ended_or_was_not_answered_is_no_refusal() {
+    fn unfinished_or_unanswered_move_is_not_a_refusal() {
         let failed = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no");
         assert!(may_have_moved(Err(&failed(Exit::OutcomeUnknown))));
         assert!(!may_have_moved(Err(&failed(Exit::Failure))));

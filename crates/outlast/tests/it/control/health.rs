@@ -1,6 +1,4 @@
-//! Health of three nodes, as one after the other is lost.
-//!
-//! Not here: policies in all their cases (`engine`).
+//! Tests the health of three nodes as they are lost one by one.
 
 use serde_json::Value;
 
@@ -8,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::server::NOT_PASSED;
 use crate::until::until;
 
-/// Waits until the first node says so of a subject, with these words among its findings.
+/// Waits until the first node reports this health for a subject, with these words in its findings.
 fn becomes(cluster: &Cluster, subject: &str, health: &str, words: &str) {
     until(|| {
         let asked = cluster.nodes[0].server().outlast(&["--quiet", "-o", "jsonl", "health", "show"]);
@@ -23,7 +21,7 @@ fn becomes(cluster: &Cluster, subject: &str, health: &str, words: &str) {
 }
 
 #[test]
-fn any_node_tells_of_watchdogs_lost_nodes_and_a_lost_majority() {
+fn any_node_reports_watchdogs_lost_nodes_and_quorum_loss() {
     let mut cluster = Cluster::of_three_with(&[]);
     let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
     let tell = |line| cluster.nodes[1].server().outlast(&words(line)).succeeded();

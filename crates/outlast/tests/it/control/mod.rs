@@ -1,6 +1,6 @@
-//! What an operator asks of the control plane of real nodes.
+//! Tests control plane operations on real nodes.
 //!
-//! Not here: nodes that are lost under load (`cluster`).
+//! `cluster` covers node loss under load.
 
 mod health;
 mod naming;

@@ -1,6 +1,4 @@
-//! Where a name is, while its leader dies and then the catalog's majority.
-//!
-//! Not here: calls that find their way without anybody asking (`cluster`).
+//! Tests name resolution after the loss of a leader, and then of the catalog's quorum.
 
 use crate::cluster::Cluster;
 
@@ -34,7 +32,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
 }
 
 #[test]
-fn the_audit_log_names_hubs_and_nodes_that_it_has_written_down_by_number() {
+fn audit_log_shows_names_for_hubs_and_nodes_stored_by_id() {
     let cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.ask(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);

@@ -1,6 +1,4 @@
-//! A task hub is kept to fault domains and to a number of replicas, and nodes to what they may hold.
-//!
-//! Not here: the arithmetic on many layouts (`engine`).
+//! Tests fault domain constraints, replica counts and node capacity.
 
 use serde_json::Value;
 
@@ -10,7 +8,7 @@ use crate::until::until_it_is;
 
 const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
 
-/// Waits until each partition has its voters on these nodes alone, and is led by one.
+/// Waits until each partition has exactly these voters and this leader.
 fn is_on<const N: usize>(cluster: &Cluster, nodes: [u64; N], leader: u64) {
     let is_there = |partition: &Value| {
         let (Some(replicas), Some(voters)) =
@@ -49,7 +47,7 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     assert!(said.contains("must be 1 to its 3 replicas"), "{said}");
     ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
-    // It is refused for another reason while its leader is slow to say who votes.
+    // Until the leader has reported its voters, the command fails for another reason.
     let add = ["partition", "add-replica", "default", "0", "--on", "n4", "--instead-of", "n3"];
     until_it_is(|| cluster.ask_in_vain(0, &add, 1), |said| said.contains("n4 is outside the required"));
 
@@ -65,7 +63,7 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
 }
 
 #[test]
-fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
+fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     let cluster = Cluster::of_each(&[&[(DOMAIN, "/eu/a")], &[(DOMAIN, "/eu/b")], &[(DOMAIN, "/eu/c")]]);
     cluster.is_at_rest();
     let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
@@ -73,7 +71,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     ask("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
-    // Neither of two changes at one moment undoes the other.
+    // Two concurrent changes must not undo each other.
     let begin = |change: [&str; 2]| {
         cluster.nodes[0]
             .server()
@@ -107,7 +105,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
     assert_eq!(plan()[0]["detail"], whole);
     std::fs::write(&file, "[hubs.new]\nmode = 'quick'\n").expect("it is written");
     assert!(why_not(&format!("cluster apply {}", file.display()), 2).contains("line 2"));
-    // Those of the catalog and of another hub.
+    // Replicas of the catalog and of another hub.
     let has = ask("node show n3")["replicas"].as_u64().expect("a count");
     for (beside, shortfall) in [
         (format!("nodes.n3.capacity.replicas = {}", has + 2), None),
@@ -123,7 +121,7 @@ fn a_hub_gets_more_replicas_and_fewer_while_orders_finish_once() {
 }
 
 #[test]
-fn a_plan_creates_hubs_with_the_room_that_its_other_changes_leave() {
+fn plan_creates_hubs_within_the_capacity_left_by_its_other_changes() {
     let (cluster, scratch) = (Cluster::of_three_with(&[]), Scratch::new());
     let file = scratch.join("cluster.toml");
     let apply = ["cluster", "apply", file.to_str().expect("a path of text")];

@@ -1,6 +1,6 @@
-//! A cluster whose data is whole has lost a node, or what its nodes know each other by.
+//! Tests a cluster with intact data that has lost a node, its CA key or its peer addresses.
 //!
-//! Not here: logs that are torn or damaged (`broken_disk`).
+//! `broken_disk` covers torn and corrupt logs.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ fn on_disk(data: &Path, arguments: &[&str]) -> Program {
 }
 
 #[test]
-fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_new_one() {
+fn node_joins_under_a_new_ca_after_the_only_ca_key_is_lost() {
     let (mut cluster, scratch) = (with_an_order(), Scratch::new());
     cluster.kill(0);
     cluster.nodes.rotate_left(1);
@@ -46,13 +46,13 @@ fn the_node_that_alone_had_the_authoritys_key_is_lost_and_another_joins_under_a_
     cluster.does_without("n1", 3);
     has_the_order(&cluster, 3);
 
-    // Whoever has the old key is nobody now.
+    // The old key is no longer trusted.
     cluster.start_again(2);
     until_it_is(|| cluster.nodes[2].log(), |log| log.contains("OL-5010"));
 }
 
 #[test]
-fn nodes_that_have_all_moved_are_told_once_where_the_others_are() {
+fn nodes_that_all_moved_need_the_new_addresses_only_once() {
     let (mut cluster, addresses) = (with_an_order(), [free(), free(), free()]);
     let moved: Vec<_> = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
     for told in [Some(moved.join(",")), None] {
@@ -75,7 +75,7 @@ fn nodes_that_have_all_moved_are_told_once_where_the_others_are() {
 }
 
 #[test]
-fn no_replica_is_given_up_that_the_partition_needs() {
+fn replica_that_the_partition_needs_is_not_evicted() {
     let mut cluster = with_an_order();
     cluster.kill(2);
     let rebuild = ["partition", "rebuild", "default", "0", "--on", "n2", "--dry-run"];

@@ -1,6 +1,6 @@
-//! The demo with a keyboard. It listens to keys only at a terminal, which Python lends it.
+//! Tests the interactive demo. It reads keys only from a terminal, which Python provides.
 //!
-//! Not here: the run with `--once` (`cargo xtask test demo`), and what the table shows (its own tests).
+//! `cargo xtask test demo` covers the `--once` run.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ use crate::until::until_it_is;
 const AT_A_TERMINAL: &str =
     "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
 
-/// Orders that are finished and in flight, if this is the line that says so.
+/// Parses the counts of finished and in-flight orders, if the line has them.
 fn orders(line: &str) -> Option<(usize, usize)> {
     let (finished, rest) = line.trim_start().split_once(" orders finished · ")?;
     Some((finished.parse().ok()?, rest.split_once(" in flight")?.0.parse().ok()?))
@@ -26,14 +26,14 @@ fn at_a_terminal(scratch: &Scratch, nodes: &str) -> Program {
 }
 
 #[test]
-fn the_workers_of_a_cluster_prove_who_they_are_and_who_looks_on_need_not() {
+fn cluster_workers_authenticate_and_viewers_need_not() {
     let scratch = Scratch::new();
     let mut demo = at_a_terminal(&scratch, "3");
     let server = demo.wait_for("the address of the API", |line| {
         Some(line.split_once("  API ")?.1.split_once("/api/")?.0.trim().to_owned())
     });
     demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
-    // Their app is that of their credential, which only counts where TLS and a proof are asked for.
+    // Their app comes from their credential, which applies only on listeners with TLS and authentication.
     let hub = || shell(&scratch.join(""), &server, "outlast hub show default -o wide").succeeded();
     until_it_is(hub, |hub| hub.contains("/shop: "));
     // ^C: a verdict would wait until the cluster survives a fault.
@@ -49,7 +49,7 @@ fn one_key_kills_the_node_and_another_asks_for_the_verdict() {
     demo.tell("k");
     demo.wait_for("the node is back", |line| line.contains("here-1 back after").then_some(()));
     let (finished, in_flight) = demo.wait_for("the next picture", orders);
-    // One start may have been on its way at the kill; the verdict wants an answer to a later one.
+    // One start may have been in flight at the kill, and the verdict needs a response to a later one.
     demo.wait_for("new orders", |line| orders(line).filter(|(now, _)| *now > finished + in_flight + 1));
     demo.tell("q");
     let said = demo.succeeded();

@@ -1,6 +1,6 @@
-//! A node alone on a file system that is full: only who may mount can make one.
+//! Tests a single node on a full file system, which requires permission to mount one.
 //!
-//! Not here: the full disk of one node of three (`namespaces`), and damage (`broken_disk`).
+//! The parent module covers a full disk in a cluster.
 
 use std::fs::File;
 use std::io::Write;
@@ -13,11 +13,11 @@ use crate::scratch::Scratch;
 use crate::server::{Server, dev};
 
 #[test]
-fn a_full_disk_stops_acceptance_loses_nothing_and_heals_when_there_is_room() {
+fn full_disk_rejects_writes_loses_nothing_and_recovers_when_space_is_freed() {
     let scratch = Scratch::new();
     let (mount, data) = (scratch.join("mount"), scratch.join("mount/data"));
     std::fs::create_dir_all(&mount).expect("the scratch directory can be written to");
-    // A file system of its own size, seen by the server alone and gone with it.
+    // A size-limited file system that only the server sees, and that ends with it.
     let server = dev(&data, ANY_PORT, ANY_PORT);
     let mut command = Command::new("unshare");
     command.args(["--mount", "--map-root-user", "sh", "-c"]);
@@ -39,7 +39,7 @@ fn a_full_disk_stops_acceptance_loses_nothing_and_heals_when_there_is_room() {
         .succeeded();
 }
 
-/// Writes a file until there is no room.
+/// Writes a file until the disk is full.
 pub(super) fn fill(path: &Path) {
     let mut file = File::create(path).expect("there is room for a name");
     let block = vec![0xff; 1 << 16];

@@ -1,7 +1,4 @@
-//! Where a program of a test runs: on this machine as it is, or on a machine of its own as far as network and clock
-//! are concerned.
-//!
-//! Not here: what such machines are made of (`namespaces`).
+//! Runs test programs directly, or on an emulated host with its own network and clock.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,23 +6,23 @@ use std::process::Command;
 /// A test host with its own network namespace.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Host {
-    /// A process in the network of this host; none: the network of the test.
+    /// A process in this host's network namespace; `None` uses the test's network.
     pub(crate) network: Option<u32>,
-    /// What the wall clock of this host says, for whoever asks it through this library.
+    /// This host's wall clock, for programs that load its library.
     pub(crate) clock: Option<Clock>,
 }
 
 /// A wall clock that can be set.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
-    /// `libfaketime`, which programs ask instead of the kernel.
+    /// `libfaketime`, which intercepts clock calls.
     pub(crate) library: PathBuf,
-    /// The file that says how wrong the clock is.
+    /// The file that holds the clock offset.
     pub(crate) file: PathBuf,
 }
 
 impl Host {
-    /// The same command, run on this host. It has the same process id.
+    /// Wraps a command to run on this host, keeping its process id.
     pub(crate) fn run(&self, command: Command) -> Command {
         let Some(network) = self.network else { return command };
         let mut there = Command::new("nsenter");
@@ -40,12 +37,12 @@ impl Host {
         there
     }
 
-    /// The same command, run on this host and by its clock.
+    /// Like `run`, and also uses the host's clock.
     pub(crate) fn run_by_its_clock(&self, command: Command) -> Command {
         let mut there = self.run(command);
         if let Some(Clock { library, file }) = &self.clock {
             there.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", file);
-            // The file is read again each time, and clocks that only go forward are left alone.
+            // Reread the file on every call, and leave monotonic clocks unchanged.
             there.envs([("FAKETIME_NO_CACHE", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
         }
         there

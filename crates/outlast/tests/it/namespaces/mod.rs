@@ -1,8 +1,8 @@
-//! Three real nodes, each on a host with a network and a clock of its own: bad links, links cut one way, processes
-//! that stand still or are killed, clocks that jump, a disk that fails, hangs or is full.
+//! Tests three real nodes, each with its own network and clock, under lossy links, one-way partitions, paused or killed
+//! processes, clock jumps, and failing, hanging or full disks.
 //!
-//! `cargo xtask test namespaces` runs these where the kernel lets anybody make such hosts. What is judged is every
-//! order that was acknowledged (`tests/sdk/python/orders.py`). Not here: the hosts and what is between them (`wires`).
+//! `cargo xtask test namespaces` runs these if the kernel allows unprivileged namespaces. Every acknowledged order is
+//! checked (`tests/sdk/python/orders.py`). `wires` emulates the hosts and network.
 
 mod full_disk;
 pub(crate) mod host;
@@ -20,14 +20,14 @@ use crate::program::{Program, given};
 use crate::server::Server;
 use wires::{Weather, Wires};
 
-/// The port at which a node is reached by others.
+/// The peer port.
 const PEERS: u16 = 4003;
 
 fn bad_weather() -> Weather {
     Weather { delay: Duration::from_millis(1)..Duration::from_millis(9), lost: 10, doubled: 10 }
 }
 
-/// A cluster of three over such links.
+/// A three-node cluster under these network conditions.
 fn cluster(weather: Weather) -> (Wires, Cluster) {
     let wires = Wires::new(3, weather);
     let reached = [0, 1, 2].map(|host| Reached {
@@ -39,14 +39,14 @@ fn cluster(weather: Weather) -> (Wires, Cluster) {
     (wires, cluster)
 }
 
-/// Tests begin in the order of their names, and this is the longest.
+/// Tests start in name order, so this one, the longest, must sort first.
 #[test]
-fn a_cluster_ends_all_orders_once_through_five_minutes_of_faults() {
+fn a_cluster_finishes_all_orders_once_through_five_minutes_of_faults() {
     smoke::run();
 }
 
 #[test]
-fn orders_end_once_over_bad_links_while_a_node_stands_still_and_another_is_killed() {
+fn orders_finish_once_over_bad_links_while_one_node_is_paused_and_another_killed() {
     let (wires, mut cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -64,7 +64,7 @@ fn orders_end_once_over_bad_links_while_a_node_stands_still_and_another_is_kille
 }
 
 #[test]
-fn orders_end_once_while_links_are_cut_one_way_and_clocks_jump() {
+fn orders_finish_once_through_one_way_partitions_and_clock_jumps() {
     let (wires, cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (0, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -78,7 +78,7 @@ fn orders_end_once_while_links_are_cut_one_way_and_clocks_jump() {
     shop.close();
 }
 
-/// Waits until a node warns of this.
+/// Waits until a node reports a warning with this code.
 fn until_warned(cluster: &Cluster, node: usize, code: &str) {
     cluster.ask_until(node, &["status"], |status| warns(status, code));
 }
@@ -92,7 +92,7 @@ fn warns(status: &serde_json::Value, code: &str) -> bool {
 }
 
 #[test]
-fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
+fn a_leader_whose_clock_is_an_hour_ahead_uses_its_peers_time() {
     let (wires, mut cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -116,7 +116,7 @@ fn a_node_whose_clock_is_an_hour_ahead_leads_by_the_time_of_the_others() {
 }
 
 #[test]
-fn a_node_whose_clock_is_behind_runs_schedules_by_the_time_of_the_others() {
+fn a_node_whose_clock_is_behind_runs_schedules_on_its_peers_time() {
     let (wires, cluster) = cluster(bad_weather());
     cluster.has_leaders();
     wires.set_clock(2, -300);
@@ -131,7 +131,7 @@ fn fail_a_sync(cluster: &Cluster, node: usize) -> Program {
     inject(cluster.nodes[node].server(), "fdatasync", "error=EIO:when=1")
 }
 
-/// While this runs, these calls of a server to the system meet a fault, as `strace` names it.
+/// Injects an `strace` fault into these system calls while the returned program runs.
 fn inject(server: &Server, calls: &str, fault: &str) -> Program {
     let mut strace = Command::new(given("OUTLAST_STRACE"));
     strace.args(["-f", "-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:{fault}"), "-p"]);
@@ -141,12 +141,12 @@ fn inject(server: &Server, calls: &str, fault: &str) -> Program {
 }
 
 #[test]
-fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
+fn orders_continue_when_one_nodes_disk_fails_to_sync() {
     let (_wires, mut cluster) = cluster(bad_weather());
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let mut fails = fail_a_sync(&cluster, 0);
-    // There is something to sync however far the orders are by now. What comes of it does not matter.
+    // Force a sync regardless of the orders' progress. The outcome does not matter.
     let write = cluster.nodes[1].server().outlast(&["instance", "start", "unhosted", "--id", "synced"]);
     fails.wait_for("a sync has failed", |line| line.contains("INJECTED").then_some(()));
     until_warned(&cluster, 0, "OL-S001");
@@ -159,7 +159,7 @@ fn orders_go_on_when_the_disk_of_one_node_fails_to_sync() {
 }
 
 #[test]
-fn orders_go_on_when_the_disk_of_one_node_is_full() {
+fn orders_continue_when_one_nodes_disk_is_full() {
     let (_wires, mut cluster) = cluster(bad_weather());
     cluster.stop(0);
     let data = cluster.nodes[0].data.clone();
@@ -173,7 +173,7 @@ fn orders_go_on_when_the_disk_of_one_node_is_full() {
     full_disk::fill(&ballast);
     shop.close();
     std::fs::remove_file(&ballast).expect("our own file can be removed");
-    // With room again it makes a majority with one other.
+    // With free space again, the node forms a quorum with one other.
     cluster.kill(1);
     cluster.ask(2, &["instance", "start", "counts", "--id", "afterwards", "--input", "0"]);
     cluster.kill(0);

@@ -1,6 +1,6 @@
-//! Nodes that know each other by names, through the system's own resolver.
+//! Tests nodes that address each other by host name, through the system resolver.
 //!
-//! Its files are covered for all tests of this process; the others use addresses.
+//! The resolver's files are overmounted for the whole test process. Other tests use IP addresses.
 
 use std::process::Command;
 
@@ -12,9 +12,9 @@ use crate::scratch::Scratch;
 use crate::until::until_it_is;
 
 #[test]
-fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
+fn nodes_reconnect_despite_a_dead_dns_server_and_unresolvable_names() {
     let (wires, etc, dead) = (Wires::new(3, bad_weather()), Scratch::new(), Wires::address(3));
-    // Before anything is mounted: this fails without `cargo xtask test`, where the mounts would be the machine's own.
+    // Must precede the mounts: it fails outside `cargo xtask test`, where they would affect the real machine.
     let reached = [0, 1, 2].map(|host| Reached {
         address: format!("n{host}.test:{PEERS}"),
         proxy: None,
@@ -30,7 +30,7 @@ fn nodes_meet_again_past_a_dead_name_server_and_when_their_names_are_gone() {
     }
     let mut cluster = Cluster::start(reached, &[], |_, _| {});
 
-    // Each lookup takes longer than `peers.silence_max`, and nobody remembers an address.
+    // Each lookup takes longer than `peers.silence_max`, and no address is cached.
     write("resolv.conf", &format!("nameserver {dead}\nsearch .\noptions timeout:3 attempts:1\n"));
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.start_again(node));

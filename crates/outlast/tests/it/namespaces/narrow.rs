@@ -1,6 +1,6 @@
-//! Links that carry less than nodes have to say to each other, or carry it late.
+//! Tests links with too little bandwidth or high latency.
 //!
-//! Not here: links that lose packets at random or are cut (`namespaces`).
+//! The parent module covers packet loss and partitions.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn fair_weather() -> Weather {
 }
 
 #[test]
-fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
+fn burst_of_large_values_over_narrow_links_does_not_depose_another_hubs_leader() {
     let (wires, cluster) = cluster(fair_weather());
     cluster.ask(0, &["hub", "create", "heavy", "--partitions", "16"]);
     cluster.move_leaders("n1");
@@ -39,7 +39,7 @@ fn a_burst_of_large_values_over_narrow_links_costs_another_hub_no_leader() {
 }
 
 #[test]
-fn a_node_whose_links_are_slow_lets_others_lead() {
+fn node_with_slow_links_gives_up_leadership() {
     let (wires, cluster) = cluster(fair_weather());
     cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     wires.detain(0, Duration::from_millis(300));
@@ -47,13 +47,13 @@ fn a_node_whose_links_are_slow_lets_others_lead() {
     until_warned(&cluster, 1, "OL-5004");
     cluster.ask_until(1, &["partition", "list", "default"], |listed| !first_leads(listed));
     shop.close();
-    // Its replicas have not fallen silent for good.
+    // Its replicas must be usable again afterwards.
     wires.detain(0, Duration::ZERO);
     cluster.move_leaders("n1");
 }
 
 #[test]
-fn two_nodes_between_which_large_packets_are_lost_speak_through_the_third() {
+fn nodes_relay_through_a_third_when_their_link_drops_large_packets() {
     let (wires, mut cluster) = cluster(fair_weather());
     cluster.move_leaders("n1");
     wires.limit_packets(1, 0, 1_400);

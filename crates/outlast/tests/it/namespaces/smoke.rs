@@ -1,7 +1,7 @@
-//! One cluster for five minutes, under faults drawn from a seed: what one leaves behind, the next meets.
+//! Runs one cluster for five minutes under seeded random faults, so that their effects accumulate.
 //!
-//! Each round has orders of its own, one node that suffers, and a verdict on every order. `OUTLAST_SMOKE_SEED` draws
-//! other faults; when they strike is the machine's doing. Not here: each fault by itself (the parent).
+//! Each round has its own orders and one target node, and checks every order. `OUTLAST_SMOKE_SEED` selects other
+//! faults, but their timing depends on the machine. The parent module tests each fault separately.
 
 #![expect(clippy::print_stdout, reason = "a test that fails shows the rounds that led there")]
 
@@ -12,7 +12,7 @@ use super::wires::Wires;
 use super::{bad_weather, cluster, fail_a_sync};
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 
-/// No round begins after so long.
+/// No round starts after this long.
 const LASTS: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug, Clone, Copy)]
@@ -21,11 +21,11 @@ enum Fault {
     Stopped,
     StandsStill,
     SyncFails,
-    /// Nothing of it reaches anybody.
+    /// The node's outgoing packets are dropped.
     Mute,
-    /// Nothing reaches it.
+    /// The node's incoming packets are dropped.
     Deaf,
-    /// It and one other do not reach each other.
+    /// The node is partitioned from one other.
     Apart,
 }
 
@@ -44,11 +44,11 @@ struct Round {
     number: usize,
     fault: Fault,
     victim: usize,
-    /// Of the victim meanwhile, in seconds after the right time.
+    /// The target's clock offset during the fault, in seconds.
     clock: i64,
-    /// Where worker and client are.
+    /// The nodes of the worker and the client.
     shop: (usize, usize),
-    /// After how many acknowledged orders it begins, and after how many finished ones it ends.
+    /// Acknowledged orders before the fault starts, and finished orders before it ends.
     span: (usize, usize),
 }
 
@@ -82,7 +82,7 @@ impl Round {
         cluster.has_leaders();
     }
 
-    /// Lets the fault strike, and ends it when `meanwhile` is over.
+    /// Injects the fault for the duration of `meanwhile`.
     fn around(&self, wires: &Wires, cluster: &mut Cluster, meanwhile: impl FnOnce()) {
         let (victim, next, last) = (self.victim, (self.victim + 1) % 3, (self.victim + 2) % 3);
         let cut = |links: [(usize, usize); 2], is_cut| links.map(|(from, to)| wires.cut(from, to, is_cut));

@@ -1,6 +1,6 @@
-//! A disk that gives no answer and no error, or answers slowly, while its node is heard as ever.
+//! Tests a disk that hangs or is slow while its node stays reachable.
 //!
-//! Not here: one that fails or is full (`namespaces`), and a whole process that stands still.
+//! The parent module covers failing and full disks, and paused processes.
 
 use super::{bad_weather, cluster, first_leads, inject, until_warned, warns};
 use crate::cluster::{ORDERS, Shop};
@@ -12,13 +12,13 @@ const STALLED: &str = "OL-S016";
 const SLOW: &str = "OL-S008";
 const SILENT: &str = "OL-5033";
 
-/// While this runs, no read, write or sync of a server's files ends.
+/// Blocks all of a server's file reads, writes and syncs while the returned program runs.
 fn hang_disk(server: &Server) -> Program {
     inject(server, "pread64,pwrite64,fdatasync,fsync", "delay_enter=600s")
 }
 
 #[test]
-fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
+fn orders_continue_through_a_leader_whose_disk_hangs() {
     let (_wires, mut cluster) = cluster(bad_weather());
     cluster.has_leaders();
     cluster.move_leaders("n1");
@@ -31,13 +31,13 @@ fn orders_go_on_even_through_a_leader_whose_disk_hangs() {
     until_warned(&cluster, 1, SILENT);
     drop(hangs);
     cluster.ask_until(1, &["status"], |status| !warns(status, SILENT));
-    // It makes a majority with one other again.
+    // The node forms a quorum with one other again.
     cluster.kill(1);
     cluster.ask(2, &["instance", "start", "unhosted", "--id", "afterwards"]);
 }
 
 #[test]
-fn a_node_whose_disk_is_slow_lets_others_lead() {
+fn node_with_a_slow_disk_gives_up_leadership() {
     let (_wires, cluster) = cluster(bad_weather());
     cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     let _slow = inject(cluster.nodes[0].server(), "fdatasync", "delay_enter=600ms");
@@ -48,7 +48,7 @@ fn a_node_whose_disk_is_slow_lets_others_lead() {
 }
 
 #[test]
-fn a_node_alone_says_that_its_disk_hangs_and_goes_on_afterwards() {
+fn single_node_reports_a_hung_disk_and_recovers() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.ask(&["hub", "create", "default"]);
@@ -61,7 +61,7 @@ fn a_node_alone_says_that_its_disk_hangs_and_goes_on_afterwards() {
 }
 
 #[test]
-fn a_node_whose_disk_hangs_ends_when_it_is_told_to_and_has_lost_nothing() {
+fn node_with_a_hung_disk_stops_on_request_and_loses_nothing() {
     let scratch = Scratch::new();
     let hasty = &[("OUTLAST_NODE__DRAIN_TIMEOUT", "1s"), ("OUTLAST_STORAGE__STALL_AFTER", "1s")];
     let mut server = Server::start_with(&scratch.join("data"), hasty);
@@ -69,7 +69,7 @@ fn a_node_whose_disk_hangs_ends_when_it_is_told_to_and_has_lost_nothing() {
     let hangs = hang_disk(&server);
     server.signal("TERM");
     server.says("shutdown timed out");
-    // No process is gone before its tracer lets go.
+    // A traced process does not exit until its tracer detaches.
     drop(hangs);
     assert_eq!(server.stop().code(), Some(1));
     server.restart();

@@ -1,8 +1,7 @@
-//! Hosts with a network and a clock of their own, and the wires between them.
+//! Emulated hosts with their own network and clock, and the links between them.
 //!
-//! Each host is a network namespace with one interface, whose other end is here: what a host sends to another is
-//! read, delayed, lost or doubled, and written to that one. So TCP of the real kernel has to cope with it, without a
-//! module that the kernel may lack. Not here: which faults come when (`mod`).
+//! Each host is a network namespace with one TUN interface. This process forwards packets between them, and delays,
+//! drops or duplicates some. That exercises the kernel's real TCP without needing an optional kernel module.
 
 #![expect(unsafe_code, reason = "only an `ioctl` gives an interface its name, and `std` has none")]
 
@@ -23,26 +22,26 @@ use crate::namespaces::host::{Clock, Host};
 use crate::program::{Program, given};
 use crate::scratch::Scratch;
 
-/// More than any packet of these interfaces has.
+/// Larger than any packet on these interfaces.
 const PACKET_BYTES_MAX: usize = 2 << 10;
-/// How long a packet may wait for a narrow link.
+/// Maximum queueing delay on a rate-limited link.
 const QUEUE_MAX: Duration = Duration::from_millis(30);
-/// `TUNSETIFF` of the kernel's `if_tun.h`, with packets as they are, without a head.
+/// `TUNSETIFF` from the kernel's `if_tun.h`, for raw packets without an extra header.
 const NAME_INTERFACE: u32 = opcode::write::<i32>(b'T', 202);
 const PACKETS_ALONE: i16 = 0x1001;
 
-/// What becomes of packets; each has its own luck, so that they also overtake each other.
+/// Network conditions. They are drawn per packet, which also reorders packets.
 #[derive(Debug, Clone)]
 pub(super) struct Weather {
-    /// How long one takes.
+    /// One-way latency.
     pub(super) delay: Range<Duration>,
-    /// How many of a thousand are lost.
+    /// Packets dropped per thousand.
     pub(super) lost: u64,
-    /// How many of a thousand come twice.
+    /// Packets duplicated per thousand.
     pub(super) doubled: u64,
 }
 
-/// How often what has happened to packets.
+/// Packet counts by outcome.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Counts {
     pub(super) lost: u64,
@@ -62,30 +61,30 @@ pub(super) struct Wires {
 #[derive(Debug)]
 struct Air {
     inside: Mutex<Inside>,
-    /// A packet has set out.
+    /// Notified when a packet is queued.
     moved: Condvar,
 }
 
 #[derive(Debug)]
 struct Inside {
     weather: Weather,
-    /// Links that are cut, by whom they lead from and to.
+    /// Cut links, as source and destination.
     cut: Vec<(usize, usize)>,
-    /// The longest packet that gets through a link, where not all do.
+    /// The MTU of each link that has a limit.
     mtu: BTreeMap<(usize, usize), usize>,
-    /// How much longer packets from and to a host take.
+    /// Extra latency to and from a host.
     detained: BTreeMap<usize, Duration>,
-    /// How long a byte takes to get onto a link, and until when each link is busy with those before.
+    /// Transmission time per byte, and the time until which each link is busy.
     byte_takes: Duration,
     busy: BTreeMap<(usize, usize), Instant>,
-    /// Where packets arrive, and when; those of one moment in order.
+    /// Packets in flight with their destinations, by arrival time and sequence.
     on_the_way: BTreeMap<(Instant, u64), (usize, Vec<u8>)>,
     drawn: u64,
     counts: Counts,
 }
 
 impl Inside {
-    /// A number that nobody can tell beforehand, and the same in every run.
+    /// A deterministic pseudo-random number.
     fn draw(&mut self, below: u64) -> u64 {
         self.drawn += 1;
         let mut hasher = DefaultHasher::new();
@@ -93,7 +92,7 @@ impl Inside {
         hasher.finish() % below
     }
 
-    /// When a packet has got onto its link; `None`: too many wait for that.
+    /// When a packet's transmission ends; `None` if the link's queue is full.
     fn leaves(&mut self, link: (usize, usize), packet: &[u8]) -> Option<Instant> {
         let now = Instant::now();
         let busy = Some(self.busy.entry(link).or_insert(now)).filter(|busy| **busy <= now + QUEUE_MAX)?;
@@ -127,15 +126,15 @@ impl Inside {
 
 impl Air {
     fn lock(&self) -> MutexGuard<'_, Inside> {
-        // Each step leaves it whole.
+        // Every update leaves the state consistent, so poisoning is harmless.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes what a host sends until its interface is gone.
+    /// Reads a host's packets until its interface is removed.
     fn listen(&self, from: usize, mut interface: &File) {
         let mut packet = [0; PACKET_BYTES_MAX];
         while let Ok(length) = interface.read(&mut packet) {
-            // Version 4 of the protocol; the receiver's last byte says who it is.
+            // IPv4. The last byte of the destination address identifies the host.
             if let [0x40..0x50, ..] = packet[..length]
                 && let Some(to) = packet[..length].get(19).and_then(|last| last.checked_sub(1))
             {
@@ -145,7 +144,7 @@ impl Air {
         }
     }
 
-    /// Delivers for as long as anybody else knows of this.
+    /// Delivers packets until all other references are dropped.
     fn deliver(self: &Arc<Self>, interfaces: &[Arc<File>]) {
         let mut inside = self.lock();
         while Arc::strong_count(self) > 1 {
@@ -163,7 +162,7 @@ impl Air {
             }
             let (to, packet) = first.remove();
             if let Some(mut interface) = interfaces.get(to).map(|interface| &**interface) {
-                // An interface that is gone or full loses it, as any would.
+                // A removed or full interface drops the packet, like a real one.
                 let _lost = interface.write(&packet);
             }
         }
@@ -171,7 +170,6 @@ impl Air {
 }
 
 impl Wires {
-    /// So many hosts.
     pub(super) fn new(hosts: usize, weather: Weather) -> Self {
         let inside = Inside {
             weather,
@@ -197,12 +195,12 @@ impl Wires {
         wires
     }
 
-    /// Where a host is reached.
+    /// A host's IP address.
     pub(super) fn address(host: usize) -> String {
         format!("10.98.0.{}", host + 1)
     }
 
-    /// For programs that are to run on it.
+    /// A handle for running programs on a host.
     pub(super) fn host(&self, host: usize) -> Host {
         let clock = Clock { library: given("OUTLAST_FAKETIME"), file: self.clock(host) };
         Host { network: Some(self.keepers[host].id()), clock: Some(clock) }
@@ -212,43 +210,43 @@ impl Wires {
         self.scratch.join(&format!("clock-{host}"))
     }
 
-    /// Sets a host's wall clock to so many seconds after the right time.
+    /// Sets a host's wall clock offset, in seconds.
     pub(super) fn set_clock(&self, host: usize, seconds: i64) {
         let written = self.scratch.join("clock");
         std::fs::write(&written, format!("{seconds:+}")).expect("the scratch directory can be written to");
-        // Whoever reads it sees the old time or the new one.
+        // The rename makes the change atomic.
         std::fs::rename(&written, self.clock(host)).expect("our own file can be renamed");
     }
 
-    /// Cuts or mends the link from one host to another, in this direction alone.
+    /// Cuts or heals the link from one host to another, in that direction only.
     pub(super) fn cut(&self, from: usize, to: usize, is_cut: bool) {
         let mut inside = self.air.lock();
         inside.cut.retain(|link| *link != (from, to));
         inside.cut.extend(is_cut.then_some((from, to)));
     }
 
-    /// From now on each link takes so many bytes a second.
+    /// Limits every link to `bytes` per second.
     pub(super) fn narrow(&self, bytes: u32) {
         self.air.lock().byte_takes = Duration::from_secs(1) / bytes;
     }
 
-    /// From now on longer packets are lost in this direction, and nobody is told.
+    /// Silently drops packets larger than `bytes` in this direction.
     pub(super) fn limit_packets(&self, from: usize, to: usize, bytes: usize) {
         self.air.lock().mtu.insert((from, to), bytes);
     }
 
-    /// From now on packets from and to a host take so much longer.
+    /// Adds latency to and from a host.
     pub(super) fn detain(&self, host: usize, by: Duration) {
         self.air.lock().detained.insert(host, by);
     }
 
-    /// What has happened to packets so far.
+    /// The packet counts so far.
     pub(super) fn counts(&self) -> Counts {
         self.air.lock().counts
     }
 }
 
-/// A host's network, and the end of its interface that is here.
+/// Creates a host's network namespace, and returns it with this process's end of its interface.
 fn connect(host: usize) -> (Program, Arc<File>) {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let name = format!("wire{}", NEXT.fetch_add(1, Ordering::Relaxed));
@@ -272,7 +270,7 @@ fn ip(words: &[&str]) {
     Program::start(Command::new("ip").args(words)).succeeded();
 }
 
-/// What the kernel reads and writes as `ifreq`.
+/// The kernel's `ifreq`.
 #[repr(C)]
 struct Interface {
     name: [u8; 16],
@@ -284,7 +282,7 @@ fn open_interface(name: &str) -> std::io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).open(Path::new("/dev/net/tun"))?;
     let mut interface = Interface { name: [0; 16], flags: PACKETS_ALONE, rest: [0; 22] };
     interface.name[..name.len()].copy_from_slice(name.as_bytes());
-    // SAFETY: for this number the kernel takes an `ifreq`, which is 40 bytes long, and puts the name into it.
+    // SAFETY: this ioctl takes a 40-byte `ifreq` and writes the interface name into it.
     unsafe { ioctl(&file, Updater::<NAME_INTERFACE, Interface>::new(&mut interface))? };
     Ok(file)
 }

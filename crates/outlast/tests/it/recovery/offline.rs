@@ -150,7 +150,7 @@ fn one_survivor_of_three_finishes_the_orders_and_becomes_a_healthy_cluster_again
 }
 
 #[test]
-fn a_stale_catalog_keeps_what_a_survivor_on_another_machine_has_heard() {
+fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     let mut nodes = Nodes::found("north", &["west", "east"]);
     run(&nodes.running["north"], "credential create revoked --role viewer");
     nodes.create_orders();

@@ -1,6 +1,6 @@
-//! Microsoft's published Go SDK against the real server, one scenario a test.
+//! Tests Microsoft's published Go SDK against the real server, one scenario per test.
 //!
-//! Not here: the scenarios, which are `tests/sdk/go/scenarios.go` and `deliveries.go`.
+//! The scenarios are in `tests/sdk/go/scenarios.go` and `deliveries.go`.
 
 use crate::scenarios::scenarios;
 

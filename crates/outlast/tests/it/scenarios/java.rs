@@ -1,7 +1,7 @@
-//! The published Java SDK against the real server, one scenario a test.
+//! Tests the published Java SDK against the real server, one scenario per test.
 //!
-//! Not here: the scenarios, which are programs in `tests/sdk/java`. A JVM takes longer to start than a scenario does,
-//! so one program runs them all at once, each in a task hub of its own, and each test looks for its own verdict.
+//! The scenarios are in `tests/sdk/java`. Starting a JVM takes longer than a scenario, so one program runs them all
+//! concurrently in separate task hubs, and each test checks its own verdict.
 
 use std::sync::OnceLock;
 

@@ -1,7 +1,7 @@
-//! Scenarios of the published SDKs, one a test, each against a server of its own.
+//! Runs each scenario of the published SDKs as a test with its own server.
 //!
-//! Not here: the scenarios, which are programs in `tests/sdk/`; run with `--list` such a program names
-//! them. A test fails when a scenario there has no test here, so that none is forgotten.
+//! The scenarios are programs in `tests/sdk/`, which list them with `--list`. A test fails if any scenario has no test
+//! here.
 
 mod go;
 mod java;
@@ -13,18 +13,18 @@ use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::Server;
 
-/// How often the server is killed under a scenario.
+/// Server kills per scenario.
 const KILLS: u64 = 2;
 
-/// Runs one scenario of a program; what it has said.
+/// Runs one scenario of a program and returns its output.
 pub(crate) fn run(program: impl Fn() -> Command, scenario: &str) -> String {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     Program::start(program().args([server.grpc().as_str(), scenario])).succeeded()
 }
 
-/// Runs it in peace, and once more with the server killed before some of as many calls as its client made then.
-/// `OUTLAST_KILL_SEED` draws others.
+/// Runs a scenario without faults to count its client calls, then again with the server killed before some of them.
+/// `OUTLAST_KILL_SEED` selects other calls.
 pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     const END: &str = "ok after calls: ";
     let said = run(&program, scenario);
@@ -33,7 +33,7 @@ pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     let drawn = (0..KILLS).map(|kill| {
         let mut hasher = DefaultHasher::new();
         (&seed, scenario, kill).hash(&mut hasher);
-        // Before the first there is nothing to lose.
+        // There is nothing to lose before the first call.
         (1 + hasher.finish() % calls.saturating_sub(1).max(1)).to_string()
     });
     let scratch = Scratch::new();
@@ -49,14 +49,14 @@ pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     program.succeeded();
 }
 
-/// The scenarios a program says it has.
+/// The scenarios that a program lists.
 pub(crate) fn listed(mut program: Command) -> Vec<String> {
     let listed = Program::start(program.arg("--list")).succeeded();
     listed.lines().map(str::to_owned).collect()
 }
 
-/// A test for each scenario of a file, and one that none is missing: `python "file.py", its_name: …`, or
-/// `with_kills python …`.
+/// Defines a test for each scenario of a file, and one that checks that none is missing: `python "file.py", its_name:
+/// …`, or `with_kills python …`.
 macro_rules! scenarios {
     ($program:ident $file:literal, $($rest:tt)*) => {
         scenarios!(run $program $file, $($rest)*);

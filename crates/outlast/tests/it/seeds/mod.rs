@@ -1,7 +1,4 @@
-//! More than half of the nodes that hold the catalog stand still: the one that is left stops serving in time, and
-//! all of them go on when they wake.
-//!
-//! Not here: nodes that die (`cluster`) and links that are cut (`links`).
+//! Pauses a quorum of the seed nodes. The remaining node must stop serving in time, and all must resume afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -14,11 +11,11 @@ const SETTINGS: Settings = &[
     ("OUTLAST_SERVING__RENEW", "200ms"),
     ("OUTLAST_SERVING__MARGIN", "20ms"),
 ];
-/// How long the node may take to say so, however busy the machine is.
+/// Time allowed for the node to report it, even on a busy machine.
 const SLACK: Duration = Duration::from_secs(8);
 
 #[test]
-fn a_node_stops_serving_in_time_when_most_seeds_stand_still_and_orders_finish_once() {
+fn node_stops_serving_in_time_when_most_seed_nodes_pause_and_orders_finish_once() {
     let cluster = Cluster::of_three_with(SETTINGS);
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");

@@ -1,6 +1,4 @@
-//! A program with the settings of another one's task hub: it is refused, and everybody can see why.
-//!
-//! Not here: whose turns count (`server`).
+//! A worker configured for another app's task hub is rejected, with a visible reason.
 
 use serde_json::Value;
 
@@ -19,7 +17,7 @@ fn has_ended(server: &Server, instance: &str) {
 }
 
 #[test]
-fn a_laptop_is_refused_and_everybody_can_see_why() {
+fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     let (mut told, scratch) = (Receiver::start(), Scratch::new());
     let data = scratch.join("data");
     let mut command = dev(&data, "127.0.0.1:0", "127.0.0.1:0");
@@ -28,12 +26,12 @@ fn a_laptop_is_refused_and_everybody_can_see_why() {
     let server = Server::ready(&data, Program::start(&mut command));
     let start = |id: &str| server.ask(&["instance", "start", "hello", "--id", id]);
 
-    // Nobody has named an app: every worker is welcome.
+    // No app owns the hub yet, so every worker is admitted.
     start("a");
     let mut unnamed = worker(&server, &[]);
     let other = worker(&server, &["laptop"]);
     has_ended(&server, "a");
-    // Either may have done it. The other has to be there too before the hub is somebody's.
+    // Either worker may have run it. Both must be connected before the hub gets an owner app.
     server.ask_until(&["hub", "show", "default"], |hub| {
         hub["workers"].as_array().into_iter().flatten().any(|it| it["app"].is_null())
     });

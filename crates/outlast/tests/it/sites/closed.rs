@@ -1,11 +1,11 @@
-//! A site that is closed for good: its last node is removed, and its process may run on.
+//! A site is closed permanently: its last node is removed, although its process may keep running.
 //!
-//! Not here: sites that come back (`drained`, `outages`).
+//! `drained` and `outages` cover sites that return.
 
 use crate::cluster::Cluster;
 
 const SITE: &str = "OUTLAST_LOCATION__SITE";
-/// How a command ends whose server cannot take it.
+/// The CLI's exit code when the server is unavailable.
 const UNAVAILABLE: i32 = 6;
 
 #[test]

@@ -1,6 +1,4 @@
-//! A site under repair: its task hub goes elsewhere, and it is given none, also of those that are new or brought back.
-//!
-//! Not here: what speaks against a move (`server`), and sites that are lost (`outages`).
+//! A drained site hands over its task hub and receives none, not even new or undeleted ones.
 
 use serde_json::{Value, json};
 
@@ -10,10 +8,10 @@ use crate::cluster::Cluster;
 use crate::scratch::Scratch;
 
 #[test]
-fn a_drained_site_gives_its_hub_away_and_is_given_none_until_it_is_resumed() {
+fn drained_site_hands_over_its_hub_and_receives_none_until_resumed() {
     let told = Receiver::start();
     let cluster = Cluster::of_three_sites(told.url(), "10m");
-    // Asked of a node at that very site.
+    // Commands go to a node at the drained site.
     let ask = |words: &[&str]| cluster.ask(0, words);
     let of_default = |told: &Value| {
         let hubs = told["hubs"].as_array().expect("a list");

@@ -1,8 +1,8 @@
-//! Three real nodes at three sites, a worker at two of them: orders go on where the task hub goes, and whoever
-//! asked for it is told.
+//! Tests three real nodes at three sites, with workers at two. Orders follow the task hub, and subscribers are notified
+//! of its moves.
 //!
-//! Not here: that only the owner's worker is handed anything (`server`, among nodes in one process), and what
-//! an order does (`tests/sdk/python/orders.py`).
+//! In-process tests in `server` check that only the owner's workers get work. The workload is
+//! `tests/sdk/python/orders.py`.
 
 mod apps;
 mod closed;
@@ -24,12 +24,12 @@ use crate::program::Program;
 use crate::server::NOT_PASSED;
 use crate::until::{until, until_it_is};
 
-/// An event of the lease of `default`, about a site.
+/// Whether this is the given lease event of `default` for a site.
 fn is(event: &Value, what: &str, site: &str) -> bool {
     event["type"] == format!("outlast.lease.{what}") && event["data"]["site"] == site
 }
 
-/// Waits until the nodes that live say together that this site, and no other, owns the hub.
+/// Waits until the live nodes together report this site as the hub's only owner.
 fn has_one_owner(cluster: &Cluster, site: &str) {
     let wanted = vec![format!("outlast_hub_owner{{hub=\"default\",site=\"{site}\"}} 1")];
     let owns = |line: &String| line.starts_with("outlast_hub_owner{hub=\"default\"") && !line.ends_with(" 0");
@@ -39,13 +39,13 @@ fn has_one_owner(cluster: &Cluster, site: &str) {
     );
 }
 
-/// Waits until each node has a session with every other. Until then one that is back counts as gone.
+/// Waits until each node has a session with every other. Until then, a restarted node counts as down.
 fn all_are_heard(cluster: &Cluster) {
     let is_silent = |line: &String| line.starts_with("outlast_nodes_silent ") && !line.ends_with(" 0");
     until_it_is(|| cluster.metrics().into_iter().filter(is_silent).collect::<Vec<_>>(), Vec::is_empty);
 }
 
-/// The dry run of a hand-over, once the worker there has connected.
+/// Dry-runs a handover, once the target's worker has connected.
 fn could_go(cluster: &Cluster, to: &str) -> Value {
     let dry = ["--quiet", "-o", "json", "lease", "handover", "default", "--to", to, "--dry-run"];
     until(|| {
@@ -55,14 +55,14 @@ fn could_go(cluster: &Cluster, to: &str) -> Value {
 }
 
 #[test]
-fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
+fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     let mut told = Receiver::start();
     let mut cluster = Cluster::of_three_sites(told.url(), "2s");
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     has_one_owner(&cluster, "west");
-    // A site without a worker is refused only while there is work, however soon the shop's is done.
+    // A site without a worker is rejected only while there is work, and the orders may finish early.
     cluster.ask(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
     let handover = ["lease", "handover", "default", "--to", "south"];
     let refused = cluster.ask_in_vain(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
@@ -84,7 +84,7 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
         has_one_owner(&cluster, to);
         shop.client.wait_for_lines(ORDERS / 8, "acknowledged");
     }
-    // The rest goes on when the owner is gone, and those who live say so.
+    // The remaining orders continue after the owner dies, and the live nodes report the failover.
     let killed = Instant::now();
     cluster.kill(0);
     let by_loss = |event: &Value| event["data"]["cause"] == "failover";
@@ -93,8 +93,8 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
         eprintln!("{what} came {:?} after the kill: {event}", at.duration_since(killed));
     }
     has_one_owner(&cluster, "east");
-    // It goes back by itself, because its policy says so: once the site and its worker are back, whoever is asked
-    // says that the site is fine, and somebody approves.
+    // The policy triggers a failback once the site and its worker are back, the probe succeeds, and an operator
+    // approves.
     let mut probe = Receiver::start();
     probe.agrees(false);
     cluster.ask(2, &["lease", "prefer", "default", "west"]);
@@ -115,9 +115,9 @@ fn orders_go_on_where_their_hub_is_handed_over_and_when_its_owner_is_killed() {
     drop(standby);
 }
 
-/// Nobody is silent for long enough here: whatever happens, happens because a site has said that it leaves.
+/// The failure timeout never expires here, so every change results from a site announcing its shutdown.
 #[test]
-fn a_site_that_stops_gives_its_hub_away_at_once_and_is_missed_where_it_may_not() {
+fn stopping_site_hands_over_at_once_or_leaves_the_hub_unowned_if_failover_is_paused() {
     let mut told = Receiver::start();
     let mut cluster = Cluster::of_three_sites(told.url(), "10m");
     has_one_owner(&cluster, "west");

@@ -1,7 +1,7 @@
-//! Owners that sleep, and sites that do not hear each other: one of them owns the task hub, and nothing that was
-//! acknowledged is lost or done twice.
+//! Tests paused owners and partitioned sites. One site owns the task hub, and no acknowledged work is lost or
+//! duplicated.
 //!
-//! Not here: owners that are killed or stopped (`super`), and whose turns count (`engine`).
+//! The parent module covers killed and stopped owners.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::program::Program;
 const DELAY: Duration = Duration::from_millis(5);
 
 #[test]
-fn an_owner_that_sleeps_in_the_middle_of_its_work_changes_nothing_when_it_wakes() {
+fn owner_paused_during_work_changes_nothing_when_it_resumes() {
     let mut told = Receiver::start();
     let cluster = Cluster::of_three_sites(told.url(), "2s");
     let mut shop = Shop::open(&cluster, (0, 2));
@@ -34,21 +34,21 @@ fn an_owner_that_sleeps_in_the_middle_of_its_work_changes_nothing_when_it_wakes(
 }
 
 #[test]
-fn two_sites_that_do_not_hear_each_other_have_one_owner_whoever_the_third_hears() {
+fn two_partitioned_sites_have_one_owner_whichever_the_third_can_reach() {
     let (mut told, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
     let (net, reached) = three_hosts(&runtime, DELAY);
-    // Twice as long as it takes to find the detour: until then the owner is silent to the other site, which may lead
+    // Twice the time needed to find the relay. Until then, the owner is unreachable from the other site, which may lead
     // the catalog.
     let cluster = Cluster::of_three_sites_at(reached, (told.url(), "5s"), offering(&net));
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
-    // The third hears both: the owner stays.
+    // The third site reaches both, so the owner stays.
     net.cut(0, 1, true);
     net.cut(1, 0, true);
     shop.client.wait_for_lines(ORDERS / 2, "acknowledged");
     has_one_owner(&cluster, "west");
-    // It hears one of them alone.
+    // The third site reaches only one of them.
     net.isolate(&[0], true);
     told.wait_for("another has it", |event| is(event, "acquired", "east"));
     shop.client.wait_for_lines(ORDERS / 2, "finished");

@@ -1,7 +1,5 @@
-//! A receiver of events, or one who is asked whether a site is fine: takes every post and keeps what it said, with
-//! the time it came.
-//!
-//! Not here: whether posts are signed (`server`).
+//! An HTTP endpoint for webhooks and site probes. It records each post with its arrival time, and does not check
+//! signatures.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -42,17 +40,16 @@ impl Receiver {
         Self { url, agrees, posts, taken: Vec::new() }
     }
 
-    /// Whether posts are answered with 204, as they are at first, or with 503.
+    /// Sets whether posts get 204, the default, or 503.
     pub(crate) fn agrees(&self, agrees: bool) {
         self.agrees.store(agrees, Ordering::SeqCst);
     }
 
-    /// Where to post.
     pub(crate) fn url(&self) -> &str {
         &self.url
     }
 
-    /// The first event that is wanted, also if it came long ago, and when it came.
+    /// Waits for the first matching event, which may have arrived earlier, and returns it with its arrival time.
     pub(crate) fn wait_for(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> (Instant, Value) {
         let began = Instant::now();
         let mut looked_at = 0;
@@ -102,7 +99,7 @@ fn serve(mut stream: TcpStream, posts: &SyncSender<(Instant, Value)>, agrees: &A
             true => "HTTP/1.1 204 No Content\r\n\r\n",
             false => "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
         };
-        // A test that has ended does not listen.
+        // The channel closes when the test ends.
         if posts.send((Instant::now(), event)).is_err() || stream.write_all(answer.as_bytes()).is_err() {
             return;
         }

@@ -1,7 +1,7 @@
-//! How long work stands still when a task hub changes its site, with 80 ms there and back between sites.
+//! Measures downtime when a task hub moves between sites with an 80 ms round trip.
 //!
-//! `cargo xtask bench sites` prints it; what came out is in `docs/reference/performance.md`. Epochs are asserted,
-//! times are only reported: they depend on the machine.
+//! `cargo xtask bench sites` prints it, and `docs/reference/performance.md` has the results. Epochs are asserted. Times
+//! depend on the machine, and are only reported.
 
 use std::time::{Duration, Instant};
 
@@ -17,14 +17,14 @@ use crate::program::{DEADLINE, Program, python};
 const ONE_WAY: Duration = Duration::from_millis(40);
 const HAND_OVERS: usize = 20;
 
-/// How long until an orchestration that is started now has ended, as a client at the third site sees it.
+/// Starts an orchestration from the third site, and returns the time from `since` until it finishes.
 fn first_ends_after(cluster: &Cluster, since: Instant, id: &str) -> Duration {
     cluster.ask(2, &["instance", "start", "hello", "--id", id]);
     cluster.ask(2, &["instance", "wait", id]);
     since.elapsed()
 }
 
-/// The pauses of hand-overs to and fro, in milliseconds, the longest last.
+/// The pauses of handovers in both directions, in milliseconds, in ascending order.
 fn pauses(cluster: &Cluster) -> Vec<u64> {
     let sites = ["east", "west"].into_iter().cycle();
     let mut epoch = cluster.ask(2, &["lease", "show", "default"])["epoch"].as_u64();
@@ -40,7 +40,7 @@ fn pauses(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-fn how_long_work_stands_still_when_a_hub_changes_its_site() {
+fn downtime_of_a_site_change_is_measured() {
     let (mut told, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
     let (net, reached) = three_hosts(&runtime, ONE_WAY);
     let is_up = offering(&net);

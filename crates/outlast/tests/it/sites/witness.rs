@@ -1,7 +1,5 @@
-//! Two sites and a witness: whichever site is killed, the other takes over by itself, also when it has just come
-//! back and lacks what only the lost one and the witness have.
-//!
-//! Not here: what a witness keeps and for how long (`replication`), and three equal sites (`super`).
+//! Two sites and a witness. Whichever site is killed, the other takes over automatically, even if it has just returned
+//! and lacks entries that only the lost site and the witness have.
 
 use serde_json::Value;
 
@@ -24,7 +22,7 @@ fn has_witness(cluster: &Cluster) {
 }
 
 #[test]
-fn orders_end_once_whichever_of_two_sites_is_killed() {
+fn orders_finish_once_whichever_of_two_sites_is_killed() {
     let told = Receiver::start();
     let mut cluster = Cluster::of_two_sites_and_a_witness(told.url(), "2s");
     has_witness(&cluster);
@@ -38,7 +36,7 @@ fn orders_end_once_whichever_of_two_sites_is_killed() {
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     has_one_owner(&cluster, "east");
     cluster.start_again(0);
-    // What was done meanwhile is on the node that dies now, and in the witness' log.
+    // The latest writes are only on the node killed here and in the witness's log.
     cluster.kill(1);
     has_one_owner(&cluster, "west");
     shop.close();
@@ -47,7 +45,7 @@ fn orders_end_once_whichever_of_two_sites_is_killed() {
 }
 
 #[test]
-fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
+fn permanently_lost_site_is_replaced_although_the_witness_is_full() {
     const SITE: &str = "OUTLAST_LOCATION__SITE";
     let third =
         &[(SITE, "third"), ("OUTLAST_NODE__WITNESS", "true"), ("OUTLAST_NODE__WITNESS_BYTES_MAX", "1MiB")];
@@ -66,11 +64,11 @@ fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
     cluster.ask_until(2, &["status"], |status| {
         status["warnings"].as_array().is_some_and(|all| all.iter().any(|it| it["code"] == "OL-4011"))
     });
-    // It can still be read.
+    // Reads still work.
     cluster.ask(0, &["instance", "show", "1"]);
     cluster.add_with(&[(SITE, "east")]);
     cluster.does_without("n2", 0);
-    // More than the witness could hold if it let go of nothing; and what was refused had not happened.
+    // More than the witness could hold without compacting. The rejected start was not applied.
     assert!((refused..50).all(|number| starts(&cluster, number)));
     cluster.kill(0);
     let has_all = |listed: &Value| listed["instances"].as_array().is_some_and(|all| all.len() == 50);
@@ -78,7 +76,7 @@ fn a_site_that_is_gone_for_good_is_replaced_although_the_witness_is_full() {
 }
 
 #[test]
-fn a_witness_takes_the_place_of_a_node_that_is_gone_for_good() {
+fn witness_replaces_a_permanently_lost_node() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.kill(2);

@@ -18,11 +18,11 @@ use crate::server::{Server, outlast as older};
 use crate::until::{until, until_it_is};
 use work::Work;
 
-/// Of the hub `default`.
+/// Partitions of the hub `default`.
 const PARTITIONS: usize = 4;
-/// Every so many entries replicas compare their digests.
+/// Log entries between consistency checks.
 const COMPARED_EVERY: u32 = 1_024;
-/// A replica has halted, is replaced as damaged, or differs where nobody knows who is right.
+/// Codes for a replica that has halted, is replaced as corrupt, or has an unresolved state mismatch.
 const DAMAGE: [&str; 3] = ["OL-4005", "OL-4008", "OL-4013"];
 /// Counts the snapshot bytes that a node has received.
 const SNAPSHOT_BYTES: &str = "outlast_replica_copied_bytes_total ";
@@ -54,14 +54,14 @@ fn edition_of(mut binary: Command) -> u32 {
     edition_in(&data)
 }
 
-/// The cluster and its work. Nodes go by their place in its list: 0 is `n1`.
+/// The cluster and its workload. Nodes are identified by index: 0 is `n1`.
 struct Upgrade {
     cluster: Cluster,
     work: Work,
 }
 
 impl Upgrade {
-    /// Runs a command against the first node: its JSON, or what it says against it.
+    /// Runs a command against the first node, and returns its JSON or its error text.
     fn ask(&self, mut binary: Command, line: &str) -> Result<Value, String> {
         let server = self.cluster.nodes[0].server().http();
         binary.args(["--server", &server, "--quiet", "-o", "json"]).args(line.split(' '));
@@ -72,7 +72,7 @@ impl Upgrade {
         Ok(serde_json::from_str(&asked.so_far()).unwrap_or_else(|error| panic!("{line}: {error}")))
     }
 
-    /// Ends a node in the middle of new orders, and starts it as this binary.
+    /// Ends a node while new orders run, and restarts it with this binary.
     fn replace(&mut self, node: usize, end: fn(&mut Cluster, usize), binary: Command) {
         self.work.begin();
         is_sound(&mut self.cluster);
@@ -81,7 +81,7 @@ impl Upgrade {
         self.cluster.has_leaders();
     }
 
-    /// Has a node lead every partition, and new orders.
+    /// Makes a node the leader of every partition, with new orders.
     fn lead(&mut self, node: usize) {
         for partition in 0..PARTITIONS {
             let line = format!("partition move-leader default {partition} --to n{}", node + 1);
@@ -90,7 +90,7 @@ impl Upgrade {
         self.work.begin();
     }
 
-    /// Has a node's replica of a partition made anew, by a copy of the rows of another.
+    /// Rebuilds a node's replica from another node's snapshot.
     fn copy(&mut self, partition: usize, from: usize, to: usize) {
         self.lead(from);
         let show = format!("partition show default {partition}");
@@ -121,7 +121,7 @@ impl Upgrade {
         self.cluster.nodes.iter().map(|node| edition_in(&node.data)).collect()
     }
 
-    /// Takes each partition past a comparison of its digests, which are of all that has happened until then.
+    /// Advances each partition past a consistency check, whose digests cover everything applied so far.
     fn compare(&self, name: &str) {
         let mut ids = BTreeMap::new();
         for number in 0..100 {
@@ -135,7 +135,7 @@ impl Upgrade {
         panic!("not an id for each partition: {ids:?}");
     }
 
-    /// What only this edition knows is not used, also where a new node leads.
+    /// Checks that features of the new cluster version stay off, even when an upgraded node leads.
     fn holds_back_what_is_new(&mut self, from: u32) {
         self.lead(0);
         assert_eq!(self.work.keeps_a_trace(), from >= TRACES_SINCE);
@@ -143,7 +143,7 @@ impl Upgrade {
     }
 }
 
-/// No node has logged damage since it was started.
+/// Checks that no node has logged corruption since its last start.
 fn is_sound(cluster: &mut Cluster) {
     for node in &mut cluster.nodes {
         let log = node.log();
@@ -152,25 +152,25 @@ fn is_sound(cluster: &mut Cluster) {
 }
 
 #[test]
-fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
+fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
     let (from, to) = (edition_of(older()), edition_of(newer()));
     assert!(to == from || to == from + 1, "cluster version {from} cannot be upgraded directly to {to}");
     let cluster = Cluster::of_three_with(&[
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "10m"),
-        // A new replica needs rows only once the log has let go of its beginning.
+        // A new replica needs a snapshot only once the log has been compacted.
         ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s"),
     ]);
     let work = Work::at(&[0, 1, 2].map(|node| cluster.grpc(node)));
     let mut upgrade = Upgrade { cluster, work };
     upgrade.work.begin();
 
-    // One is new.
+    // One node is upgraded.
     upgrade.replace(0, Cluster::stop, newer());
     upgrade.holds_back_what_is_new(from);
     upgrade.compare("one-new");
     upgrade.copy(0, 1, 0);
 
-    // Two are new, and one of them goes back. After a kill each replays the log that the other version has written.
+    // Two are upgraded, and one of them is downgraded. After a kill, each replays the other version's log.
     upgrade.replace(1, Cluster::kill, newer());
     upgrade.copy(1, 1, 2);
     upgrade.replace(1, Cluster::kill, older());
@@ -180,7 +180,7 @@ fn orders_finish_once_while_nodes_go_from_the_edition_before_to_this_one() {
     upgrade.holds_back_what_is_new(from);
     upgrade.lead(2);
 
-    // All are new: the edition is raised.
+    // All are upgraded, so the cluster version is raised.
     upgrade.replace(2, Cluster::stop, newer());
     until_it_is(|| upgrade.editions(), |editions| *editions == [to; 3]);
     until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);

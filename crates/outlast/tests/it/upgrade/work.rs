@@ -1,6 +1,6 @@
-//! What goes on while nodes are replaced: orders that run, and then wait until the upgrade is over.
+//! The upgrade workload: orders that run, then wait until the upgrade is over.
 //!
-//! Not here: the nodes. Each has a worker and a client in this process, so work passes through both versions.
+//! Each node has a worker and a client in this process, so work passes through both versions.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::until::until;
 const PAID: Event<u32> = Event::new("paid");
 const TILL: &str = "shop";
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-/// Orders that are begun together.
+/// Orders started together.
 const ORDERS: usize = 12;
-/// Steps of each.
+/// Steps per order.
 const STEPS: u32 = 10;
-/// A text that is held apart from the rows that name it.
+/// Large enough to be stored separately from the rows that reference it.
 const LARGE_BYTES: usize = 300 << 10;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl Work {
         runtime.block_on(async {
             for address in addresses {
                 let worker = Worker::new(address).orchestration(order).orchestration(steps);
-                // Only at the node that is new first: an older one hands its workers no trace contexts.
+                // Only on the node that is upgraded first, because an older one sends workers no trace contexts.
                 let worker = if workers.is_empty() { worker.entity::<Probe>() } else { worker };
                 workers.push(worker.activity(step).entity::<Till>().start().expect("the address is one"));
                 clients.push(Client::new(address).expect("the address is one"));
@@ -100,13 +100,13 @@ impl Work {
         Self { workers, clients, orders: Vec::new(), probes: 0, runtime }
     }
 
-    /// Makes a call until it is answered; the number says at which node.
+    /// Retries a call until it gets a response. `number` selects the node.
     fn ask<T>(&self, number: usize, call: impl AsyncFn(&Client) -> Result<T, Error>) -> T {
         let client = &self.clients[number % self.clients.len()];
         until(move || self.runtime.block_on(call(client)).map_err(|error| error.to_string()))
     }
 
-    /// Begins more orders, and does not wait for them.
+    /// Starts more orders without waiting for them.
     pub(crate) fn begin(&mut self) {
         let first = self.orders.len();
         for number in first..first + ORDERS {
@@ -117,7 +117,7 @@ impl Work {
         }
     }
 
-    /// Whether the trace context of a signal at the first node reaches its entity, as it does from edition 4 on.
+    /// Whether a signal's trace context reaches its entity through the first node, as it does from cluster version 4.
     pub(super) fn keeps_a_trace(&mut self) -> bool {
         self.probes += 1;
         let key = self.probes.to_string();
@@ -128,7 +128,7 @@ impl Work {
         })
     }
 
-    /// Has the partitions of these new instances apply at least so many entries.
+    /// Makes the partitions of these new instances apply at least `entries` entries.
     pub(super) fn write_entries(&self, ids: &[String], entries: u32) {
         // A turn and an outcome for each step.
         let count = entries.div_ceil(2);
@@ -141,7 +141,7 @@ impl Work {
         }
     }
 
-    /// Pays all orders: each ends once, with what it was given, and has been at the till twice.
+    /// Pays all orders. Each must finish once, with its input, after two visits to the till.
     pub(crate) fn finish(mut self) {
         for (number, (id, _)) in self.orders.iter().enumerate() {
             self.ask(number, async |client| client.raise(id, PAID, 100_u32).await);
@@ -162,7 +162,7 @@ impl Work {
     }
 }
 
-/// A start whose answer was lost finds its own instance.
+/// Accepts "already exists", which a retried start gets if its first response was lost.
 fn is_there<T>(started: Result<T, Error>) -> Result<(), Error> {
     match started {
         Err(error) if error.code() != "ALREADY_EXISTS" => Err(error),

@@ -8,7 +8,7 @@ use super::SimDisk;
 use super::world::World;
 use crate::{File, Mode};
 
-/// An open file; dead once the disk restarted.
+/// An open file, invalid after the disk restarts.
 #[derive(Debug)]
 pub(super) struct SimFile {
     pub(super) disk: SimDisk,

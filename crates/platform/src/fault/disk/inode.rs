@@ -12,7 +12,7 @@ const SECTOR_LEN: usize = 512;
 
 type Sector = [u8; SECTOR_LEN];
 
-/// One file, name or no name.
+/// A file's contents, whether or not it is linked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inode {
     /// Survives everything but bit flips.
@@ -20,7 +20,7 @@ pub(super) struct Inode {
     platter_len: u64,
     /// Written since the last sync.
     dirty: BTreeMap<u64, Box<Sector>>,
-    /// What a failed sync left in the cache: still read, never to be written.
+    /// Sectors left in the cache by a failed sync: still readable, but never written back.
     ghosts: BTreeMap<u64, Box<Sector>>,
     len: u64,
 }
@@ -52,7 +52,7 @@ impl Inode {
         for_sectors(offset, bytes.len(), |number, within, range| {
             let source = &bytes[range];
             let sector = self.dirty.entry(number).or_insert_with(|| {
-                // What is overwritten wholly need not be read.
+                // A fully overwritten sector need not be read.
                 let is_partly = source.len() < SECTOR_LEN;
                 let ghost = self.ghosts.remove(&number);
                 let before = ghost.or_else(|| is_partly.then(|| self.platter.get(&number).cloned())?);
@@ -63,7 +63,7 @@ impl Inode {
         self.len = self.len.max(offset + len_u64(bytes.len()));
     }
 
-    /// Cuts or extends the file in the cache.
+    /// Truncates or extends the file in the cache.
     pub(super) fn set_len(&mut self, len: u64) {
         if len < self.len {
             let first = len / SECTOR;
@@ -82,7 +82,7 @@ impl Inode {
         self.len = len;
     }
 
-    /// All that is dirty reaches the platter.
+    /// Makes all dirty sectors durable.
     pub(super) fn sync(&mut self) {
         // `append` would rebuild the map of the whole file.
         self.platter.extend(std::mem::take(&mut self.dirty));
@@ -90,7 +90,7 @@ impl Inode {
         self.trim();
     }
 
-    /// A sync fails: some sectors made it, the others stay readable and will never be written.
+    /// Simulates a failed sync: some sectors become durable, and the rest stay readable but are never written back.
     pub(super) fn sync_fails(&mut self, entropy: &SimEntropy) {
         for (number, sector) in std::mem::take(&mut self.dirty) {
             if entropy.chance(300) {
@@ -101,7 +101,7 @@ impl Inode {
         }
     }
 
-    /// As if nothing had been written since the last sync.
+    /// Discards all writes since the last sync.
     pub(super) fn drop_cache(&mut self) {
         self.dirty.clear();
         self.len = self.platter_len;
@@ -141,7 +141,7 @@ impl Inode {
         }
     }
 
-    /// Forgets what lies past the end, so that growing again reads zeros.
+    /// Drops data past the end, so that extending the file reads zeros.
     fn trim(&mut self) {
         let end = self.len.max(self.platter_len);
         self.platter.split_off(&end.div_ceil(SECTOR));

@@ -23,20 +23,20 @@ use crate::{Disk, Entropy as _, File, Lock, LockError, Mode};
 /// How a halted or running disk comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Restart {
-    /// The machine lost power: what was not synced is at the mercy of the seed.
+    /// The machine lost power; the seed decides which unsynced data survives.
     PowerCut,
-    /// Only the process died: the page cache, even what a failed sync left in it, is all there.
+    /// Only the process died. The page cache survives, including data left by a failed sync.
     ProcessKilled,
 }
 
-/// What was done so far. Restarts do not reset it.
+/// I/O statistics. Restarts do not reset them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Calls of any kind.
     pub ios: u64,
     /// Reads of files.
     pub reads: u64,
-    /// Reads that handed out a flipped bit.
+    /// Reads that returned a flipped bit.
     pub reads_corrupted: u64,
     /// Writes to files.
     pub writes: u64,
@@ -50,7 +50,7 @@ pub struct Counters {
     pub syncs_failed: u64,
     /// Syncs of directories.
     pub dir_syncs: u64,
-    /// What slow syncs would have taken.
+    /// Total simulated delay of slow syncs.
     pub sync_delay: Duration,
 }
 
@@ -67,7 +67,7 @@ impl fmt::Debug for SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk whose accidents follow `seed`.
+    /// An empty disk whose faults are determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { world: Arc::new(Mutex::new(World::new(seed))) }
     }
@@ -98,23 +98,23 @@ impl SimDisk {
         self.world().halted
     }
 
-    /// Brings the disk back. Handles and locks of before are dead; so is an armed crash.
+    /// Restarts the disk, invalidating existing handles and locks and disarming any pending crash.
     pub fn restart(&self, how: Restart) {
         self.world().restart(how);
     }
 
-    /// The next `count` syncs of files fail. What they should have synced stays readable, is never
-    /// written, and a later sync succeeds without it: as on Linux.
+    /// Fails the next `count` file syncs. As on Linux, their data stays readable but is never written back, and a later
+    /// sync succeeds without it.
     pub fn fail_syncs(&self, count: u64) {
         self.world().faults.syncs_to_fail = count;
     }
 
-    /// Until the next power cut syncs of files succeed, and make nothing durable.
+    /// Until the next power cut, file syncs succeed without making anything durable.
     pub fn lie(&self) {
         self.world().faults.lies = true;
     }
 
-    /// The next `count` files are not removed, with an error.
+    /// Fails the next `count` file removals.
     pub fn fail_removals(&self, count: u64) {
         self.world().faults.removals_to_fail = count;
     }
@@ -124,12 +124,12 @@ impl SimDisk {
         self.world().faults.writes_to_fail = count;
     }
 
-    /// This many of a thousand syncs are slow by `delay`.
+    /// Delays `per_mille` of syncs by `delay`.
     pub fn slow_syncs(&self, per_mille: u64, delay: Duration) {
         self.world().faults.slow_sync = Some((per_mille, delay));
     }
 
-    /// This many of a thousand reads hand out one flipped bit.
+    /// Makes `per_mille` of reads return one flipped bit.
     pub fn corrupt_reads(&self, per_mille: u64) {
         self.world().faults.corrupt_reads = per_mille;
     }
@@ -139,17 +139,17 @@ impl SimDisk {
         self.world().fail_reads(path, bytes)
     }
 
-    /// Limits the disk to so many bytes of files; `None` is no limit.
+    /// Limits the total size of all files; `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.world().faults.capacity = bytes;
     }
 
-    /// After `writes` more writes one finds no room, as where a file has holes: a length is no promise of space.
+    /// Fails one write for lack of space after `writes` more, even within the file's length, as with a sparse file.
     pub fn fill_after(&self, writes: u64) {
         self.world().faults.full_after = Some(writes);
     }
 
-    /// Whether that write is still to come.
+    /// Whether the failure armed by `fill_after` is still pending.
     pub fn is_about_to_fill(&self) -> bool {
         self.world().faults.full_after.is_some()
     }
@@ -182,7 +182,7 @@ impl SimDisk {
         Some(bytes)
     }
 
-    /// What was done so far.
+    /// The I/O statistics so far.
     pub fn counters(&self) -> Counters {
         self.world().counters
     }

@@ -11,7 +11,7 @@ use crate::fault::SimEntropy;
 /// A file's identity behind its names.
 pub(super) type InodeId = u64;
 
-/// One change of names that is not durable yet.
+/// A directory change that is not yet durable.
 #[derive(Debug, Clone)]
 enum Change {
     Link(PathBuf, InodeId),

@@ -16,7 +16,7 @@ use crate::Entropy as _;
 use crate::Mode;
 use crate::fault::SimEntropy;
 
-/// What is set to go wrong.
+/// The armed faults.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Faults {
     pub(super) crash_at: Option<u64>,
@@ -24,17 +24,17 @@ pub(super) struct Faults {
     pub(super) writes_to_fail: u64,
     pub(super) removals_to_fail: u64,
     pub(super) slow_sync: Option<(u64, Duration)>,
-    /// Syncs of files do nothing, and say that all is well.
+    /// File syncs report success but do nothing.
     pub(super) lies: bool,
     pub(super) corrupt_reads: u64,
     /// Reads that touch these bytes of these files fail.
     unreadable: Vec<(InodeId, Range<u64>)>,
     pub(super) capacity: Option<u64>,
-    /// After so many writes one finds no room.
+    /// Writes remaining before one fails for lack of space.
     pub(super) full_after: Option<u64>,
 }
 
-/// Whether an operation goes on, or happens in the moment the disk stops.
+/// Whether an operation completes or the disk halts during it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Lives,
@@ -47,7 +47,7 @@ pub(super) struct World {
     pub(super) faults: Faults,
     pub(super) counters: Counters,
     pub(super) halted: bool,
-    /// Raised by each restart: handles of before are dead.
+    /// Incremented by each restart, which invalidates existing handles.
     pub(super) incarnation: u64,
     names: Names,
     inodes: BTreeMap<InodeId, Inode>,
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// The same disk again, with a sequence of its own.
+    /// A copy of the disk with its own random sequence.
     pub(super) fn fork(&self, seed: u64) -> Self {
         Self {
             entropy: SimEntropy::new(seed),
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Counts an operation and says whether the disk stops in it.
+    /// Counts an operation and returns whether the disk halts during it.
     fn io(&mut self) -> io::Result<Fate> {
         if self.halted {
             return Err(halted());
@@ -111,7 +111,7 @@ impl World {
         Ok(Fate::Lives)
     }
 
-    /// As `io`, for operations that leave no trace when the disk stops in them.
+    /// Like `io`, for operations that have no effect if the disk halts during them.
     fn io_traceless(&mut self) -> io::Result<()> {
         match self.io()? {
             Fate::Lives => Ok(()),
@@ -119,8 +119,8 @@ impl World {
         }
     }
 
-    /// As `io`, for changes that may or may not have happened when the disk stops in them.
-    /// True: do it. An error comes after it all the same if the disk halts.
+    /// Like `io`, for changes that may or may not take effect if the disk halts. Returns whether to apply the change;
+    /// after a halt the operation fails either way.
     fn io_perhaps(&mut self) -> io::Result<bool> {
         match self.io()? {
             Fate::Lives => Ok(true),
@@ -132,7 +132,7 @@ impl World {
         if self.halted { Err(halted()) } else { Ok(()) }
     }
 
-    /// A file that is removed takes no room once no power cut can bring it back.
+    /// A removed file uses space until a power cut can no longer restore it.
     fn used(&self) -> u64 {
         self.names.inodes().iter().filter_map(|inode| self.inodes.get(inode)).map(Inode::len).sum()
     }
@@ -237,13 +237,13 @@ impl World {
                 None => return Err(full()),
             }
         }
-        // A write in which the disk halts is in the cache like any other: the power cut tears it.
+        // A write interrupted by a halt still reaches the cache, where the power cut tears it.
         self.inode_mut(inode)?.write(bytes, offset);
         self.still_up()
     }
 
     pub(super) fn sync(&mut self, inode: InodeId) -> io::Result<()> {
-        // A sync in which the disk halts leaves all dirty: the power cut keeps any part of it.
+        // A sync interrupted by a halt leaves everything dirty, so the power cut may keep any part.
         self.io_traceless()?;
         self.counters.syncs += 1;
         if let Some((per_mille, delay)) = self.faults.slow_sync
@@ -344,7 +344,7 @@ impl World {
         if how == Restart::PowerCut {
             let entropy = SimEntropy::new(self.entropy.next_u64());
             self.names.power_fails(&entropy);
-            // A drive that lies may have written some of what it had, or nothing at all.
+            // A drive that ignores syncs may have written some of its cache, or none.
             let loses_all = std::mem::take(&mut self.faults.lies) && entropy.chance(700);
             for inode in self.inodes.values_mut() {
                 if loses_all {

@@ -172,7 +172,7 @@ pub(super) struct Matcher {
     restricted: BTreeMap<ItemId, Duration>,
     /// Workers with remembered rejections, and when those expire.
     rejecting: BTreeMap<StreamId, Duration>,
-    /// Of the last worker that disconnected.
+    /// The size limit of the last worker that disconnected.
     last_size_limit: Option<SizeLimit>,
     /// Other nodes dispatch to the same workers.
     is_shared: bool,
@@ -491,7 +491,7 @@ impl Matcher {
         self.refill();
     }
 
-    /// When [`Self::tick`] has something to do; `None` until something else happens.
+    /// When [`Self::tick`] is next due; `None` if no timer is pending.
     pub(super) fn due(&self) -> Option<Duration> {
         if self.limits.is_active() {
             return Some(Duration::ZERO);

@@ -11,13 +11,13 @@ use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use super::{End, Item, ItemId, Kind, LaneKey, Matcher, Owner, State, Trusted, Whose};
 
 impl Matcher {
-    /// Whose workers may have this work of a partition.
+    /// The workers that may take this work of a partition.
     pub(super) fn whose(&self, partition: PartitionId, kind: Kind, name: &str) -> Whose {
         let owner = self.owners.get(&partition).map_or(Party { site: "", app: "" }, Owner::party);
         self.whose_of(owner, kind, name)
     }
 
-    /// Whose workers may have work of a partition that this party owns.
+    /// The workers that may take this work of a partition that `owner` owns.
     pub(super) fn whose_of(&self, owner: Party<'_>, kind: Kind, name: &str) -> Whose {
         if self.policy.is_every_sites() {
             return Whose::default();

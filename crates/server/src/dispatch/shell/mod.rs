@@ -34,8 +34,8 @@ use crate::dispatch::Owner;
 use crate::observe::metrics::HubMetrics;
 use crate::transport::frame::WORK_BYTES_MAX;
 
-/// What dispatch asks of the partitions. Called from any thread, also from inside a call of the same
-/// partition's runner: implementations only post to the partition's mailbox.
+/// The dispatcher's requests to partitions. Called from any thread, including the same partition's runner, so
+/// implementations must only post to the partition's mailbox.
 pub trait Claims: Send + Sync + std::fmt::Debug {
     /// A worker has a free slot for work that was offered: build it and deliver the grant.
     fn claim(&self, partition: PartitionId, grant: Grant);
@@ -61,14 +61,14 @@ struct Shell {
     inner: Mutex<Inner>,
 }
 
-/// How long things take, and where that is written down.
+/// The dispatcher's clock, metrics and tracing.
 #[derive(Debug)]
 pub struct Measure {
-    /// Tells the time.
+    /// The time source.
     pub clock: Arc<dyn Clock>,
-    /// Of the hub.
+    /// The hub's metrics.
     pub metrics: HubMetrics,
-    /// Told whenever something is [due](Dispatch::due) at some time.
+    /// Notified whenever a [deadline](Dispatch::due) is pending.
     pub alarm: Arc<Notify>,
     /// `None` while tracing is off.
     pub(crate) tracer: Option<HubTracer>,
@@ -76,7 +76,7 @@ pub struct Measure {
 
 #[cfg(test)]
 impl Measure {
-    /// One that nobody looks at.
+    /// An instance whose output is discarded.
     pub(crate) fn unseen() -> Self {
         let metrics = crate::observe::metrics::Metrics::new("test", Duration::ZERO).hub("default");
         Self {
@@ -96,28 +96,28 @@ struct Inner {
     closed: bool,
 }
 
-/// What a worker said when it connected.
+/// The capabilities that a worker declared when it connected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Worker {
-    /// What it takes.
+    /// The work that it accepts.
     pub filter: Filter,
-    /// How many at once, as sent: 0 is "not stated".
+    /// Its concurrency limits as sent; 0 means unspecified.
     pub slots: PerKind<i32>,
-    /// How many of all kinds together; `u32::MAX`: as many as it has slots.
+    /// Its limit across all kinds, or `u32::MAX` for none.
     pub at_once: u32,
-    /// Whether it can read a long past by itself.
+    /// The history delivery modes that it supports.
     pub past: Past,
     /// The largest work item that it accepts, if known.
     pub item_bytes_max: Option<u32>,
-    /// Its site: that of the node that it is connected to, unless it may say another.
+    /// Its site: that of its node, unless it is allowed to declare another.
     pub site: String,
-    /// Its app; empty where nothing names one.
+    /// Its app; empty if unspecified.
     pub app: String,
 }
 
 #[cfg(test)]
 impl Worker {
-    /// One that takes everything.
+    /// A worker that accepts everything.
     pub(crate) fn of_all(slots: PerKind<i32>, site: &str) -> Self {
         let (filter, past) = (Filter::Everything, Past::Inline);
         Self {
@@ -133,7 +133,7 @@ impl Worker {
 }
 
 impl Dispatch {
-    /// Dispatch of a hub, whose tokens are signed with `key`.
+    /// Creates a hub's dispatcher, which signs tokens with `key`.
     pub fn new(
         hub: HubId,
         key: TokenKey,
@@ -159,13 +159,13 @@ impl Dispatch {
         self.0.measure.tracer.as_ref()
     }
 
-    /// Work is to be done. `Some`: a worker is free now; build the work and deliver it.
+    /// Offers work. If a worker is free, returns a grant for the caller to build and deliver.
     pub fn offer(&self, offer: Offer) -> Option<Grant> {
         let now = self.0.measure.clock.monotonic();
         let mut inner = self.lock();
         inner.board.it_is(now);
         inner.board.offer(offer);
-        // An offer is matched with nothing but itself.
+        // An offer can only cause its own assignment.
         let grant = inner.board.take_assignment().map(|assignment| self.grant(&inner, assignment));
         self.unlock(inner);
         grant
@@ -188,27 +188,27 @@ impl Dispatch {
         self.change(|board| board.ended(WorkName::batch(entity.as_instance()), ended));
     }
 
-    /// A partition's log says who owns it from now on.
+    /// Records the new owner from a partition's log.
     pub fn owned_by(&self, partition: PartitionId, owner: Owner) {
         self.change(|board| board.owned_by(partition, owner));
     }
 
-    /// The lease epoch of a partition, as its log said last.
+    /// A partition's last reported lease epoch.
     pub fn lease_epoch(&self, partition: PartitionId) -> Option<LeaseEpoch> {
         self.lock().board.lease_epoch(partition)
     }
 
-    /// What workers of others than the owner may take.
+    /// Sets which work non-owner workers may take.
     pub fn allow(&self, policy: &LeasePolicy) {
         self.change(|board| board.allow(policy));
     }
 
-    /// Whether a worker of these is connected, to this node or through another.
+    /// Whether any of these workers is connected, to this node or through another.
     pub fn has_workers_of(&self, whose: &Whose) -> bool {
         self.lock().board.lanes().has_workers_of(whose)
     }
 
-    /// How much there is to do, or being done, that workers at a site may have.
+    /// The number of waiting or running items that workers at a site may take.
     pub fn open_at(&self, site: &str) -> PerKind<usize> {
         self.lock().board.lanes().open_at(site)
     }
@@ -223,7 +223,7 @@ impl Dispatch {
         super::standby::gaps(lease, self.lock().board.lanes().takers())
     }
 
-    /// Says what the work of a partition would find at another site.
+    /// Reports whether another site's workers could run a partition's work.
     pub fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         self.lock().board.judge(partition, fitness);
     }
@@ -233,33 +233,32 @@ impl Dispatch {
         self.change(|board| board.reset(partition));
     }
 
-    /// Another node leads the partition now: what was handed out for it here holds no slot any more.
+    /// Releases the slots of a partition that another node now leads.
     pub fn led_elsewhere(&self, partition: PartitionId) {
         self.change(|board| board.led_elsewhere(partition));
     }
 
-    /// The time, of a clock that never goes back. To be called when [`Self::due`] is reached; ten
-    /// times a second is as good.
+    /// Advances the monotonic time. Call it when [`Self::due`] is reached, or ten times a second.
     pub fn tick(&self, now: Duration) {
         self.change(|board| board.tick(now));
     }
 
-    /// When [`Self::tick`] will have something to do; `None`: not before something else happens.
+    /// When [`Self::tick`] is next due; `None` if no timer is pending.
     pub fn due(&self) -> Option<Duration> {
         self.lock().board.due()
     }
 
-    /// A worker is there; it leaves when the stream is dropped.
+    /// Connects a worker. Dropping the stream disconnects it.
     pub fn connect(&self, worker: Worker) -> WorkerStream {
         self.connect_with(worker, None)
     }
 
-    /// A worker that is connected to another node, with its share of the slots, which may change.
+    /// Connects another node's worker, with a share of its slots that may change.
     pub fn connect_far(&self, worker: Worker, node: NodeId) -> WorkerStream {
         self.connect_with(worker, Some(node))
     }
 
-    /// The slots that a worker gets which asks for these.
+    /// The slots that this worker is granted.
     pub fn slots(&self, worker: &Worker) -> PerKind<u32> {
         let options = &self.0.options;
         PerKind {
@@ -291,8 +290,8 @@ impl Dispatch {
         WorkerStream { dispatch: self.clone(), id, route }
     }
 
-    /// A worker's answer has arrived: its slot is free for the next item. Until the partition has
-    /// spoken, or [`Self::unanswered`] says that it will not, the work is not handed out again.
+    /// Frees the slot of a worker's response. The work is not redelivered until the partition reports the outcome or
+    /// [`Self::unanswered`] is called.
     pub fn answered(&self, token: &Token) {
         self.answered_all([token]);
     }
@@ -316,32 +315,32 @@ impl Dispatch {
         self.unlock(inner);
     }
 
-    /// The other node that the worker is connected to which has not answered this yet.
+    /// The node of the remote worker that still holds this delivery.
     pub fn holder(&self, token: &Token) -> Option<NodeId> {
         let inner = self.lock();
         let stream = inner.board.holder(token.hand_out, token.work_name(), token.epoch)?;
         inner.routes.get(&stream)?.node
     }
 
-    /// An answer could not be brought to the partition, or nobody knows whether it was.
+    /// Reports that a response did not reach the partition, or that its outcome is unknown.
     pub fn unanswered(&self, token: &Token) {
         let work = token.work();
         self.change(|board| board.unanswered(token.hand_out, &work));
     }
 
-    /// A worker gives an item back undone.
+    /// Handles an item that a worker abandoned.
     pub fn abandoned(&self, token: &Token) {
         let work = token.work();
         self.change(|board| board.abandoned(token.hand_out, &work, token.epoch));
     }
 
-    /// A worker has not registered what it was handed and calls `name`: it goes to another at once.
+    /// Immediately reassigns an item whose worker reported `name` as unregistered.
     pub fn lacked(&self, token: &Token, name: &str) {
         let work = token.work();
         self.change(|board| board.lacked((token.hand_out, token.epoch), &work, name));
     }
 
-    /// An answer cannot be used: the item goes to another worker, or to this one again.
+    /// Redelivers an item after an invalid response, to this or another worker.
     pub fn spoilt(&self, token: &Token) {
         let work = token.work();
         if let Task::Batch { delivered, .. } = token.task {
@@ -350,13 +349,13 @@ impl Dispatch {
         self.change(|board| board.spoilt(token.hand_out, &work, token.epoch));
     }
 
-    /// A turn was answered without a token: it goes to another worker.
+    /// Redelivers a turn to another worker after a response without a token.
     pub fn unnamed(&self, instance: &InstanceId) {
         let work = Work::Turn { instance: instance.clone() };
         self.change(|board| board.unnamed(&work));
     }
 
-    /// Ends all workers' streams, and those that are still to come.
+    /// Ends all current and future worker streams.
     pub fn close(&self) {
         let mut inner = self.lock();
         inner.closed = true;
@@ -365,7 +364,7 @@ impl Dispatch {
         routes.into_values().for_each(|route| route.close());
     }
 
-    /// Takes workers again.
+    /// Accepts workers again.
     pub fn reopen(&self) {
         self.lock().closed = false;
     }
@@ -380,12 +379,12 @@ impl Dispatch {
         Token::parse(text, self.0.hub, &self.0.key)
     }
 
-    /// The token as its worker was given it.
+    /// The token's text, as its worker received it.
     pub fn sign(&self, token: &Token) -> String {
         token.sign(&self.0.key)
     }
 
-    /// What waits, by name: the answer to "why is it pending".
+    /// Waiting work by name, for diagnosing why it is pending.
     pub fn queues(&self) -> Vec<Queue> {
         let inner = self.lock();
         let view = inner.board.lanes().view().filter(|(_, waiting, _)| *waiting > 0);
@@ -404,12 +403,12 @@ impl Dispatch {
         self.lock().board.standings(instance)
     }
 
-    /// What workers have given back at least `often` times and waits for its next try.
+    /// Delayed items that were abandoned at least `often` times.
     pub fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
         self.lock().board.given_back(often)
     }
 
-    /// How much waits and how much is handed out.
+    /// Counts of waiting and in-flight items.
     pub fn load(&self) -> Load {
         self.lock().board.load()
     }

@@ -25,7 +25,7 @@ pub(super) const TEXT_BYTES_MAX: usize = 4_096;
 /// The key that signs a hub's tokens, and its number.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct TokenKey {
-    /// Which key: a token signed with another is of another hub, or older than a key change.
+    /// The key id. A token with another id is from another hub, or predates a key change.
     pub id: u32,
     /// Random, kept in the catalog.
     pub secret: [u8; 32],
@@ -37,20 +37,20 @@ impl std::fmt::Debug for TokenKey {
     }
 }
 
-/// What a token says.
+/// The contents of a completion token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// The hub that handed the work out.
+    /// The hub that dispatched the work.
     pub hub: HubId,
     /// The partition it belongs to.
     pub partition: PartitionId,
-    /// The epoch it was handed out in.
+    /// The epoch of the delivery.
     pub epoch: Epoch,
     pub instance: InstanceId,
     pub execution: String,
-    /// Which work of it.
+    /// The work within the execution.
     pub task: Task,
-    /// Which try, from 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
     pub hand_out: HandOutId,
 }
@@ -75,7 +75,7 @@ pub enum Task {
         /// The orchestration's own number for it.
         task: i32,
     },
-    /// An entity's batch. The token's instance is the entity, its execution the entity's life.
+    /// An entity's batch. The token's instance is the entity, and its execution the entity's incarnation.
     Batch {
         /// The turn number, starting at 1.
         turn: u64,
@@ -84,15 +84,15 @@ pub enum Task {
     },
 }
 
-/// Why a text is none of this hub's tokens.
+/// Why a token is invalid for this hub.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// There is none.
+    /// The token is missing.
     #[error(
         "the completion token is missing, so the work item cannot be identified; the response was rejected"
     )]
     Missing,
-    /// Not in a form that any hub makes.
+    /// The token is malformed.
     #[error("the completion token is malformed")]
     Malformed,
     /// Signed with a key that this hub does not have.
@@ -101,7 +101,7 @@ pub enum Invalid {
     /// The token was altered or forged.
     #[error("the completion token's signature is invalid")]
     WrongSignature,
-    /// Of another task hub.
+    /// The token belongs to another task hub.
     #[error("the completion token belongs to another task hub (number {0})")]
     WrongHub(HubId),
 }
@@ -152,7 +152,7 @@ impl Token {
         TokenRef { hub, partition, epoch, instance, execution, task, attempt, hand_out }.sign(key)
     }
 
-    /// Reads a token that a worker sent back to `hub`. Everything must be as we would write it.
+    /// Parses a token that a worker sent back to `hub`. Only the canonical encoding is accepted.
     pub fn parse(text: &str, hub: HubId, key: &TokenKey) -> Result<Self, Invalid> {
         if text.is_empty() {
             return Err(Invalid::Missing);
@@ -288,7 +288,7 @@ fn mac(key: &TokenKey, signed: &[u8]) -> [u8; MAC_BYTES] {
     *hash.as_bytes().first_chunk().expect("a hash of 32 bytes has 16")
 }
 
-/// Compares without telling, by the time it takes, where two signatures begin to differ.
+/// Compares two signatures in constant time.
 fn same(left: &[u8; MAC_BYTES], right: &[u8; MAC_BYTES]) -> bool {
     let differing = u128::from_ne_bytes(*left) ^ u128::from_ne_bytes(*right);
     std::hint::black_box(differing) == 0
@@ -366,7 +366,7 @@ impl<'a> Reader<'a> {
         Some(*array)
     }
 
-    /// A number in its shortest form; any other form is not ours.
+    /// Reads a varint, accepting only its shortest form.
     #[inline]
     fn number(&mut self) -> Option<u64> {
         let first = self.byte()?;

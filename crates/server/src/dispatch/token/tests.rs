@@ -1,4 +1,4 @@
-//! Tests of the completion token: golden vectors, and that nothing but our own text is taken.
+//! Tests of the completion token: golden vectors, and rejection of tokens that we did not issue.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -40,7 +40,7 @@ fn batch() -> Token {
 }
 
 #[test]
-fn tokens_of_version_1_read_the_same_for_ever() {
+fn version_1_tokens_match_the_golden_vectors() {
     assert_eq!(turn().sign(&KEY), GOLDEN_TURN);
     assert_eq!(activity().sign(&KEY), GOLDEN_ACTIVITY);
     assert_eq!(Token::parse(GOLDEN_TURN, HUB, &KEY), Ok(turn()));
@@ -63,7 +63,7 @@ fn a_missing_token_a_foreign_key_and_a_foreign_hub_are_told_apart() {
 }
 
 #[test]
-fn no_single_changed_character_is_taken() {
+fn any_single_character_change_is_rejected() {
     for token in [turn(), activity(), batch()] {
         let text = token.sign(&KEY);
         for position in 0..text.len() {
@@ -76,7 +76,7 @@ fn no_single_changed_character_is_taken() {
 }
 
 #[test]
-fn no_shortened_or_lengthened_text_is_taken() {
+fn truncated_or_extended_tokens_are_rejected() {
     let text = turn().sign(&KEY);
     for length in 1..text.len() {
         assert!(Token::parse(&text[..length], HUB, &KEY).is_err(), "length {length}");
@@ -86,7 +86,7 @@ fn no_shortened_or_lengthened_text_is_taken() {
 }
 
 #[test]
-fn a_signed_text_that_we_would_write_otherwise_is_malformed() {
+fn a_signed_but_non_canonical_token_is_malformed() {
     let signed = |bytes: &[u8]| {
         let mut bytes = bytes.to_vec();
         let mac = mac(&KEY, &bytes);

@@ -45,7 +45,7 @@ const ACTIVITY_TAGS: u32 = 7;
 
 /// `entityParameters` (field 5) with a reorder window (field 1) of zero.
 const ENTITY_PARAMETERS: [u8; 4] = [0x2a, 2, 0x0a, 0];
-/// The fields around a token that is repeated.
+/// Bytes of the fields around an echoed token.
 const ECHO_BYTES_MAX: usize = 32;
 
 /// Work that has been built for a worker, and the epoch it was built in.
@@ -58,11 +58,10 @@ pub enum Item {
     Batch(view::Batch, Epoch),
 }
 
-/// A shorter past is in the work item even of workers that can read it themselves: one message is
-/// cheaper than a call.
+/// A shorter history is sent inline even to workers that can stream it, because one message is cheaper than a call.
 pub(super) const STREAMED_PAST_BYTES_MIN: usize = 1 << 20;
 
-/// How much was encoded and how much was copied as it is stored, since the process began.
+/// Counters of encoded and spliced data since process start.
 #[derive(Debug, Default)]
 pub struct Counts {
     turns: AtomicU64,
@@ -85,22 +84,22 @@ pub struct CountsView {
     pub batches: u64,
     /// Operations in these batches.
     pub operations: u64,
-    /// Bytes of work items and of pasts that workers read themselves, all in all.
+    /// Total bytes of work items and streamed histories.
     pub bytes: u64,
     /// Of these, bytes of history copied as they are stored.
     pub bytes_spliced: u64,
-    /// New events, each encoded once in its life: when it arrived.
+    /// New events. Each is encoded only once, on arrival.
     pub events_new: u64,
 }
 
 impl Counts {
-    /// A worker has read so many bytes of a past itself.
+    /// Counts history bytes that a worker streamed.
     pub fn past_read(&self, bytes: usize) {
         add(&self.bytes, bytes);
         add(&self.bytes_spliced, bytes);
     }
 
-    /// What has been counted so far.
+    /// The current counter values.
     pub fn view(&self) -> CountsView {
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         CountsView {
@@ -127,8 +126,8 @@ pub(super) enum Encoded {
 }
 
 impl Item {
-    /// An entity's batch, in which each operation has an id: a .NET worker that meets one without loses its
-    /// stream. Earlier versions have left some in mailboxes.
+    /// An entity's batch, with an id on every operation: a missing id breaks a .NET worker's stream. Mailboxes may hold
+    /// such operations from earlier versions.
     pub fn batch(mut batch: view::Batch, epoch: Epoch) -> Self {
         for operation in &mut batch.operations {
             if let Some(named) = named(&batch.entity, operation) {
@@ -144,7 +143,7 @@ impl Item {
         }
     }
 
-    /// What the worker will send back.
+    /// The completion token that the worker will return.
     pub(super) fn token(&self, hub: HubId, assignment: &Assignment) -> TokenRef<'_> {
         let (instance, execution, task) = match self {
             Self::Turn(turn, _) => (turn.instance.as_str(), turn.execution.as_str(), turn_task(turn)),
@@ -165,7 +164,7 @@ impl Item {
         }
     }
 
-    /// The command that records why nobody can be given this item.
+    /// The command that records why this item is undeliverable.
     pub(super) fn mark_stuck(&self, reason: String) -> Command {
         let (instance, execution, activity) = match self {
             Self::Turn(turn, _) => (turn.instance.as_str(), &turn.execution, None),
@@ -195,7 +194,7 @@ impl Item {
 
     /// The encoded `WorkItem`, unless it has more than `bytes_max` bytes, which workers would not accept.
     pub(super) fn encode(&self, token: &str, (past, bytes_max): (Past, usize), counts: &Counts) -> Encoded {
-        // Workers that repeat no token are sent it once more, in an event or as an id.
+        // Workers that do not return the token get a second copy, in an event or as an id.
         let echo = token.len() + ECHO_BYTES_MAX;
         let measure = |streamed_min| {
             let (field, length) = match self {
@@ -205,7 +204,7 @@ impl Item {
             };
             (streamed_min, field, length, message_len(field, length) + string_len(WORK_ITEM_TOKEN, token))
         };
-        // A short past too is left to who can read it, where it does not fit beside what is new.
+        // A short history is streamed too, if the worker supports that and it does not fit beside the new events.
         let usual = Some(measure(STREAMED_PAST_BYTES_MIN)).filter(|(.., bytes)| bytes + echo <= bytes_max);
         let (streamed_min, field, length, bytes) = usual.unwrap_or_else(|| measure(0));
         if bytes + echo > bytes_max {
@@ -237,14 +236,15 @@ impl Item {
     }
 }
 
-/// Leaves those operations to the next batch that do not fit beside the entity's state and any token; never the first.
+/// Defers to the next batch the operations that do not fit beside the entity's state and any token. Always keeps the
+/// first.
 pub(super) fn shorten(batch: &mut view::Batch, bytes_max: usize) {
     while batch.operations.len() > 1 && batch_len(batch) + TEXT_BYTES_MAX > bytes_max {
         batch.operations.pop();
     }
 }
 
-/// An operation that has no id with one, the same each time; `None`: it has its own.
+/// Adds a deterministic id to an operation. `None` if it already has one.
 fn named(entity: &EntityId, operation: &Bytes) -> Option<Bytes> {
     /// `requestId`, which both kinds of operation begin with.
     const ID: u8 = 0x0a;
@@ -338,8 +338,8 @@ fn put_turn(out: &mut Vec<u8>, turn: &view::Turn, past: Past, streamed_min: usiz
     }
 }
 
-/// The second form of the message: its operations are history events, which are stored as they are
-/// sent. Every current worker takes it, and in the first form .NET forgets the token.
+/// Uses the message's second form, whose operations are history events in their stored encoding. Every current worker
+/// accepts it, and with the first form .NET drops the token.
 fn batch_len(batch: &view::Batch) -> usize {
     let operation = |event: &Bytes| message_len(BATCH_OPERATIONS, event.len());
     string_len(BATCH_INSTANCE, batch.entity.as_str())

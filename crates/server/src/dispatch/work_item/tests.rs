@@ -1,4 +1,4 @@
-//! Tests of the work items' bytes: what a worker's decoder reads from them.
+//! Tests of work item encoding, as a worker decodes it.
 
 use engine::event::{EventKind, EventRaised, HistoryEvent, OrchestrationTraceContext, OrchestratorStarted};
 use engine::id::InstanceId;
@@ -81,7 +81,7 @@ fn a_turn_is_spliced_from_stored_chunks_and_new_events() {
 }
 
 #[test]
-fn a_past_of_fifty_thousand_events_is_copied_and_none_of_it_encoded_again() {
+fn a_history_of_fifty_thousand_events_is_copied_without_reencoding() {
     let counts = Counts::default();
     let chunk = stored(&(0..1_000).map(|number| raised("a", &format!("{number:04}"))).collect::<Vec<_>>());
     let new = [raised("b", "1")];
@@ -120,7 +120,7 @@ fn sent(turn: &Item, past: Past) -> wire::OrchestratorRequest {
 }
 
 #[test]
-fn a_worker_keeps_the_code_of_a_long_past_and_then_needs_none() {
+fn a_long_history_is_cached_by_the_worker_and_then_omitted() {
     let [short, long] = [10, 20 << 10]
         .map(|bytes| turn(vec![stored(&[raised("a", &"x".repeat(bytes))])], &[raised("b", "1")]));
     let told = |turn: &Item, past| {
@@ -162,7 +162,7 @@ fn a_short_history_is_cached_by_busy_workers_and_omitted_only_after_a_call() {
 }
 
 #[test]
-fn a_long_past_is_left_to_workers_that_read_it_themselves() {
+fn a_long_history_is_omitted_for_workers_that_stream_it() {
     let large = raised("a", &"x".repeat(1 << 20));
     let new = vec![raised("b", "1")];
     for (past, streamed) in [(stored(&[large]), true), (stored(&[raised("a", "1")]), false)] {
@@ -173,7 +173,7 @@ fn a_long_past_is_left_to_workers_that_read_it_themselves() {
 }
 
 #[test]
-fn a_short_past_is_left_to_them_too_where_it_does_not_fit() {
+fn a_short_history_is_streamed_if_it_does_not_fit() {
     let past = stored(&[raised("a", &"x".repeat(900_000))]);
     let item = turn(vec![past], &[raised("b", &"x".repeat(3_500_000))]);
     assert!(sent(&item, Past::Streamed).requires_history_streaming);
@@ -306,7 +306,7 @@ fn a_batch_carries_its_state_and_its_operations_as_they_are_stored() {
 }
 
 #[test]
-fn an_operation_that_was_kept_without_an_id_gets_one_that_dotnet_can_read_and_stays_the_same() {
+fn a_stored_operation_without_an_id_gets_a_stable_id_that_dotnet_can_parse() {
     let event = |request_id: &str, operation: &str| {
         let signaled = engine::event::EntityOperationSignaled {
             request_id: request_id.into(),

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_not_be_written_is_written_with_the_next_look_at_the_catalog() {
+    fn failed_cache_write_is_retried_after_the_next_catalog_read() {
         let (disk, path, layout) = (SimDisk::new(1), Path::new("/data/cluster/catalog"), Layout::default());
         let mut on_disk = OnDisk::default();
         disk.fail_writes(1);

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_attempt_keeps_the_rows_that_the_first_has_put_aside() {
+    fn second_wipe_preserves_the_tables_that_the_first_moved_aside() {
         let (disk, path) = (SimDisk::new(1), Path::new("/tables/one.redb"));
         disk.create_dir_all(Path::new("/tables")).expect("a directory");
         for rows in [&b"all rows"[..], b"none"] {

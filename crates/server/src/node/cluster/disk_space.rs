@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lack_of_room_ends_with_the_room_or_after_a_day() {
+    fn shortage_ends_when_space_is_freed_or_after_a_day() {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 4 };
         for (free, after, lacks) in
             [(199, LACKS_MAX / 2, true), (200, Duration::ZERO, false), (100, LACKS_MAX, false)]

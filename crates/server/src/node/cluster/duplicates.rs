@@ -68,14 +68,14 @@ mod tests {
     }
 
     #[test]
-    fn the_process_counts_that_the_lowest_number_hears() {
+    fn process_reported_by_the_lowest_node_id_wins() {
         assert!(refused(&[&[(2, 71)][..]; 3]));
         assert!(!refused(&[&[(4, 71)][..]; 3]), "that node gives way");
         assert!(!refused(&[&[(1, 70), (2, 71)][..]; 3]), "and so does this one");
     }
 
     #[test]
-    fn a_process_is_refused_for_as_long_as_another_is_said_to_run() {
+    fn process_is_rejected_while_another_is_reported() {
         let other = &[(2, 71)][..];
         assert!(refused(&[other; 9]));
         assert!(!refused(&[other, other, other, &[]]));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_restarts_is_not_taken_for_two() {
+    fn restarting_node_is_not_mistaken_for_a_duplicate() {
         assert!(!refused(&[&[(2, 69)], &[(2, 69)], &[], &[(2, 70)], &[(2, 70)]]));
         assert!(!refused(&[&[(2, 69)], &[(2, 69)], &[(2, 71)], &[(2, 71)]]));
     }

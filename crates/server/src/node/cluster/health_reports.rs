@@ -100,7 +100,7 @@ mod tests {
     use crate::testing::cluster::{Net, PATIENCE, start};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn whoever_places_replicas_hears_of_a_full_disk() {
+    async fn full_disk_is_reported_to_replica_placement() {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let (mut known, mut last) = (member.node.known(), None);

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_are_evened_out_when_none_has_moved_for_a_while_and_nobody_is_asked_twice_at_once() {
+    fn leaders_are_balanced_once_stable_without_duplicate_transfers() {
         let mut memory = Leaders::default();
         assert_eq!(asked(&mut memory, 100, &[]), []);
         assert_eq!(asked(&mut memory, 104, &[]), []);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_person_wants_a_leader_it_goes_at_once() {
+    fn pinned_leader_is_transferred_immediately() {
         let mut memory = Leaders::default();
         assert_eq!(asked(&mut memory, 100, &[(3, 2)]), [(3, 2)]);
         assert_eq!(asked(&mut memory, 101, &[(3, 2)]), []);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_person_waits_a_leader_is_asked_again_soon() {
+    fn transfer_is_retried_sooner_while_an_operator_waits() {
         let mut memory = Leaders::default();
         let mut is_asked = |second| asked(&mut memory, second, &[(3, 2)]).contains(&(3, 2));
         let seconds: Vec<u64> = (100..=124).filter(|second| is_asked(*second)).collect();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_given_up_and_wants_the_same_leader_again_is_heard_at_once() {
+    fn repeating_an_aborted_pin_skips_the_retry_delay() {
         let mut memory = Leaders::default();
         assert_eq!(asked(&mut memory, 100, &[(3, 2)]), [(3, 2)]);
         assert_eq!(asked(&mut memory, 101, &[]), []);

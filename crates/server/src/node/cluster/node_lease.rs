@@ -406,7 +406,7 @@ mod tests {
 
     #[cfg(debug_assertions)]
     #[test]
-    fn a_lease_by_the_wall_clock_is_found() {
+    fn wall_clock_lease_mutant_is_detected() {
         mutants::set(Some("node-lease-by-the-wall-clock"));
         let found = std::panic::catch_unwind(a_clock_that_is_set_back_makes_no_lease_longer).is_err();
         mutants::set(None);

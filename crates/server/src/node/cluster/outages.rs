@@ -144,7 +144,7 @@ impl Node {
             let certain =
                 outages.quorums.keys().filter(|it| is_current && judged.get(*it) == Some(&Quorum::Missing));
             self.gateway().set_lost_quorums(certain.copied().collect());
-            // A removed node reaches nobody, which says nothing about the cluster.
+            // A removed node reaches no peer, even in a healthy cluster.
             if outages != before && !self.gateway().is_removed() {
                 self.publish_outages(&layout, &before, outages);
             }

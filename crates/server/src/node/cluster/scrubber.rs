@@ -141,7 +141,7 @@ mod tests {
     use crate::partition::runner::handle::RunnerHandle;
     use crate::transport::links::Links;
 
-    /// A replica among `seats` with one row and no pages in memory; these bytes of its file cannot be read.
+    /// Registers a replica with one row, no cached pages, and an unreadable byte range in its file.
     fn seated(
         seats: &ReplicaRegistry,
         partition: u32,
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_sector_is_rot_and_a_disk_that_reads_nothing_is_none() {
+    fn bad_sector_counts_as_corruption_but_an_unreadable_disk_does_not() {
         for (first_bad, has_rot) in [(1, true), (0, false)] {
             let seats = ReplicaRegistry::default();
             let (seat, _tables) = seated(&seats, 0, first_bad..u64::MAX);

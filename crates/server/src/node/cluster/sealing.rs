@@ -26,7 +26,7 @@ use crate::partition::messages::Event;
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 const CLOSE_POLL: Duration = Duration::from_millis(10);
 
-/// The replicas that are closed for good and not quarantined yet. No other replica of their groups opens here.
+/// Replicas that are permanently closed but not yet quarantined. No other replica of their groups opens here.
 #[derive(Debug, Default)]
 pub(crate) struct EndedReplicas {
     replicas: Mutex<BTreeMap<Group, Ended>>,

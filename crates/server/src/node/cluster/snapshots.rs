@@ -104,7 +104,7 @@ pub(crate) struct SnapshotTransfers {
     resting: Vec<Resting>,
     receiving: BTreeMap<(HubId, PartitionId), Receiving>,
     copies: u64,
-    /// Bytes of rows that were written here.
+    /// Snapshot bytes written on this node.
     received: Counter,
 }
 

@@ -1,7 +1,7 @@
-//! Random accidents around a node's queue, before a partition of the real engine: leaders go and come, answers
-//! are lost or late, the power fails, time passes. What was queued is carried out once, and in order.
+//! Randomised fault tests of the write queue against a real engine partition: leader changes, lost and late replies,
+//! power cuts and elapsed time. Each queued write must be applied once, in order.
 //!
-//! Not here: real nodes (`it: cluster`).
+//! The `cluster` integration tests cover real nodes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,13 +35,13 @@ struct World {
     store: Store,
     is_led: bool,
     partition: WorkingSet,
-    /// Entries of the partition.
+    /// The partition's last log index.
     index: u64,
-    /// Requests that may arrive after their senders have given up.
+    /// Requests that may arrive after their senders have timed out.
     late: Vec<Command>,
-    /// Names of the events that callers were told are raised or queued.
+    /// Names of the events that were acknowledged as raised or queued.
     accepted: BTreeMap<&'static str, Vec<String>>,
-    /// Names of those that were queued, by the number of the write.
+    /// Names of the queued events, by write number.
     queued: BTreeMap<u64, String>,
 }
 
@@ -61,7 +61,7 @@ impl World {
         world
     }
 
-    /// The partition commits it.
+    /// Commits a command in the partition.
     fn carry_out(&mut self, command: Command) -> Reply {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
@@ -78,7 +78,7 @@ impl World {
                 }
                 Err(needs) => needs,
             };
-            // All rows there are stay in memory.
+            // All existing rows stay in memory, so these are absent.
             for key in needs.keys {
                 self.partition.load(key, None).expect("no row is damaged");
             }
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// What reaches the partition, and what comes back.
+    /// Sends a command over an unreliable link.
     fn ask(&mut self, command: Command) -> Result<Reply, Unavailable> {
         if !self.is_led {
             return Err(Unavailable::NotLeading);
@@ -101,7 +101,7 @@ impl World {
         Err(Unavailable::Unknown)
     }
 
-    /// A caller raises an event, and would rather have it queued than fail.
+    /// Raises an event with queueing enabled.
     fn raise(&mut self, number: u64) {
         let instance = INSTANCES[usize::from(self.chance.chance(500))];
         let name = number.to_string();
@@ -121,7 +121,7 @@ impl World {
         self.queued.insert(queued, name);
     }
 
-    /// The node sends the next queued write, unless it dies before or after.
+    /// Sends the next queued write. The node may crash before or after.
     fn send(&mut self) {
         let Some(attempt) = self.store.begin(PLACE, &[]).expect("the disk works") else { return };
         let Attempt { number, command, is_first, .. } = attempt;
@@ -152,7 +152,7 @@ impl World {
         self.clock.advance(Duration::from_secs(seconds));
     }
 
-    /// Somebody looks at the instances of undecided writes, and decides.
+    /// Resolves writes with an unknown outcome by inspecting their instances, as an operator would.
     fn decide(&mut self) {
         for (number, write, standing) in self.store.list() {
             if standing != WriteStatus::Undecided {
@@ -167,7 +167,7 @@ impl World {
         }
     }
 
-    /// The events that wait for an instance, in order.
+    /// An instance's pending events, in order.
     fn arrived(&self, instance: &str) -> Vec<String> {
         let instance = InstanceId::parse(instance).expect("an id");
         let turn = view::turn(&self.partition, &instance, Epoch::default(), Timestamp::ZERO, usize::MAX);
@@ -212,7 +212,7 @@ fn live(seed: u64) {
 }
 
 #[test]
-fn what_is_queued_is_carried_out_once_and_in_order_whatever_happens() {
+fn queued_writes_are_applied_once_and_in_order_under_random_faults() {
     (0..SEEDS).for_each(live);
 }
 

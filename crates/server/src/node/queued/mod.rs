@@ -28,7 +28,7 @@ use crate::observe::metrics::PartitionMetrics;
 use crate::partition::messages::Unavailable;
 use crate::peers::route::Route;
 
-/// How long a write that may be queued waits for a leader of its partition: longer than an election takes.
+/// How long a write waits for a leader before it is queued. Longer than an election.
 const LEADER_PATIENCE: Duration = Duration::from_secs(2);
 
 tokio::task_local! {
@@ -38,9 +38,9 @@ tokio::task_local! {
 /// The queued writes of a node.
 #[derive(Debug)]
 pub struct Queued {
-    /// Held while the disk is waited for.
+    /// Locked during disk I/O.
     store: Mutex<Store>,
-    /// As of the last change, or later: who tells of a disk that hangs must not wait for it.
+    /// At least as recent as the last change. A separate lock keeps status reports from blocking on a hung disk.
     summary: Mutex<Summary>,
     one_ended: Notify,
 }
@@ -63,7 +63,7 @@ impl Summary {
 }
 
 impl Queued {
-    /// Reads what was queued before.
+    /// Loads the queue from disk.
     pub fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>) -> Self {
         let store = Store::open(disk, data_dir, clock, LIMITS);
         Self { summary: Mutex::new(Summary::of(&store)), store: Mutex::new(store), one_ended: Notify::new() }
@@ -74,7 +74,7 @@ impl Queued {
         self.store.try_lock().ok().unwrap_or_else(|| tokio::task::block_in_place(wait))
     }
 
-    /// Changes what is on disk.
+    /// Mutates the durable store.
     fn change<T>(&self, how: impl FnOnce(&mut Store) -> T) -> T {
         let mut store = self.store();
         let outcome = tokio::task::block_in_place(|| how(&mut store));
@@ -100,31 +100,31 @@ impl Queued {
                 ended.await;
             }
         };
-        // After that it is queued behind them.
+        // On timeout, the write is queued behind them.
         let _late = tokio::time::timeout(LEADER_PATIENCE, passed).await;
     }
 
     fn summary(&self) -> Summary {
         let mut summary = self.summary.lock().unwrap_or_else(PoisonError::into_inner);
-        // Writes become undecided by time alone.
+        // Elapsed time alone can make a write's outcome unknown.
         if let Ok(store) = self.store.try_lock() {
             *summary = Summary::of(&store);
         }
         summary.clone()
     }
 
-    /// All that wait, and the last that have ended, by number.
+    /// All pending and recently finished writes, by number.
     pub fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
         self.store().list()
     }
 
-    /// How many are to be sent yet, or need a person to decide. A file that cannot be read may hold one at least.
+    /// The count of writes that await sending or an operator's decision. At least 1 if the file is unreadable.
     pub fn waiting(&self) -> u32 {
         let Summary { waiting, trouble, .. } = self.summary();
         u32::try_from(waiting).unwrap_or(u32::MAX).max(trouble.is_some().into())
     }
 
-    /// The numbers of those that need a person to decide.
+    /// The numbers of the writes that need an operator's decision.
     pub fn undecided(&self) -> Vec<u64> {
         self.summary().undecided
     }
@@ -135,7 +135,7 @@ impl Queued {
         metrics.undecided.set(i64::try_from(self.undecided().len()).unwrap_or(i64::MAX));
     }
 
-    /// Why nothing can be queued or sent, if that is so.
+    /// The fault that prevents queueing and sending, if any.
     pub fn trouble(&self) -> Option<Trouble> {
         self.summary().trouble
     }
@@ -145,7 +145,7 @@ impl Queued {
         self.change(|store| store.decide(number))
     }
 
-    /// Sends a write no more. `false`: none waits of that number.
+    /// Drops a pending write. `false` if no such write is pending.
     pub fn drop_write(&self, number: u64) -> Result<bool, Trouble> {
         self.change(|store| store.end(number, Ended::Dropped, String::new()))
     }
@@ -160,7 +160,7 @@ pub struct QueueRequest {
     came_to: Mutex<Option<Result<Receipt, Trouble>>>,
 }
 
-/// A write was queued.
+/// Confirms that a write was queued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
     /// Its number on this node.
@@ -170,12 +170,12 @@ pub struct Receipt {
 }
 
 impl QueueRequest {
-    /// `key` is 32 hex digits that nobody else has.
+    /// `key` must be a unique string of 32 hex digits.
     pub fn new(queued: Arc<Queued>, key: String) -> Self {
         Self { queued, key, came_to: Mutex::default() }
     }
 
-    /// Does something whose write may be queued; whether it was. Then its answer says no more than that.
+    /// Runs `does` with queueing enabled. If a receipt is returned, the result confirms only the queueing.
     pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<Receipt>), Trouble> {
         let wish = Arc::new(self);
         let done = WISH.scope(Arc::clone(&wish), does).await;
@@ -188,7 +188,7 @@ impl QueueRequest {
         WISH.try_with(Arc::clone).ok()
     }
 
-    /// Whether what this task has asked for was queued: there is nothing to read or wait for yet.
+    /// Whether this task's write was queued, in which case there is nothing to read or wait for yet.
     pub fn is_queued() -> bool {
         Self::now().is_some_and(|wish| matches!(*wish.came_to(), Some(Ok(_))))
     }
@@ -197,7 +197,7 @@ impl QueueRequest {
         self.came_to.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the instance's partition, and queues what surely or maybe was not carried out.
+    /// Sends a command to the instance's partition, and queues it if it was not applied or its outcome is unknown.
     pub(crate) async fn ask(
         &self,
         hub: &Hub,
@@ -255,7 +255,7 @@ impl QueueRequest {
             }
             let was_sound = store.trouble().is_none();
             let queued = store.push(write, command);
-            // The disk has failed at this very write: the next start may find it, and send it.
+            // The disk failed during this write, so the next start may still find and send it.
             if was_sound && store.trouble().is_some() {
                 why = Unavailable::Unknown;
             }
@@ -263,7 +263,7 @@ impl QueueRequest {
         });
         let Some(queued) = queued else { return Err(why) };
         let is_queued = queued.is_ok();
-        // That something may have happened is more than that it is not queued.
+        // Reporting an unknown outcome takes precedence over a failure to queue.
         if is_queued || why != Unavailable::Unknown {
             let receipt = queued.map(|number| Receipt { number, instance: instance.as_str().to_owned() });
             *self.came_to() = Some(receipt);
@@ -272,7 +272,7 @@ impl QueueRequest {
     }
 }
 
-/// What a command does, if it can be queued: clients' changes of one instance that need no answer.
+/// The verb of a command that can be queued: a client's change to one instance that needs no reply.
 pub(crate) fn verb(command: &Command) -> Option<&'static str> {
     match command {
         Command::StartOrchestration(_) => Some("start"),
@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_many_wait_is_told_while_a_change_waits_for_the_disk() {
+    fn pending_count_is_readable_while_a_change_blocks_on_the_disk() {
         let (disk, dir) = (Arc::new(SimDisk::new(1)), Path::new("/data"));
         disk.create_dir_all(dir).unwrap();
         let queued = Queued::open(disk, dir, Arc::new(SimClock::new(Duration::from_secs(1))));
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_new_write_waits_for_those_of_its_instance_alone() {
+    async fn new_write_waits_only_for_queued_writes_of_its_instance() {
         let (disk, dir) = (Arc::new(SimDisk::new(1)), Path::new("/data"));
         disk.create_dir_all(dir).unwrap();
         let queued = Queued::open(disk, dir, Arc::new(SimClock::new(Duration::from_secs(1))));

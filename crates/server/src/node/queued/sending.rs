@@ -16,16 +16,16 @@ use crate::observe::codes;
 use crate::partition::messages::Unavailable;
 use crate::partition::mutants;
 
-/// How often it is looked whether something can be sent.
+/// The polling interval for sendable writes.
 const EVERY: Duration = Duration::from_millis(500);
-/// The same, after the disk did not work.
+/// The polling interval after a disk failure.
 const EVERY_BROKEN: Duration = Duration::from_secs(30);
 /// Maximum instances per partition with a write in flight.
 const AT_ONCE: usize = 32;
-/// How often those are sent in a round. More may keep coming, and the others wait for the round's end.
+/// Maximum batches per round. Writes may keep arriving, and other partitions wait for the round to end.
 const ROUND_MAX: usize = 256;
 
-/// Sends what is queued on a node until `stop`.
+/// Sends the node's queued writes until `stop`.
 pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let sending = async {
         let mut pause = EVERY;
@@ -47,7 +47,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     }
 }
 
-/// Whether more could be sent at once.
+/// Runs one round for a partition. Returns whether more writes could be sent immediately.
 async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
     if node.knows_time() {
         node.queued().change(Store::trust_clock);
@@ -65,7 +65,7 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
             match queued.change(|store| store.begin(place, &begun)) {
                 Ok(Some(attempt)) => begun.push(attempt),
                 Err(trouble) if begun.is_empty() => return Err(trouble),
-                // What is marked as sent has to be.
+                // Writes already marked as attempted must still be sent.
                 Ok(None) | Err(_) => break,
             }
         }
@@ -78,7 +78,7 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
     Ok(true)
 }
 
-/// A hub that is not open may be deleted and come back, or not be heard of yet: only the catalog knows.
+/// A hub that is not open may be undeleted later, or be new to this node. Only the catalog knows if it was removed.
 async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
     let known = tokio::time::timeout(EVERY, node.unless_older(node.hubs())).await;
     if known.is_ok_and(|known| known.is_ok_and(|known| known.iter().all(|hub| hub.id.0 != place.0))) {
@@ -87,12 +87,12 @@ async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble
     Ok(())
 }
 
-/// A start that made the instance which is there needs nobody to decide, however long ago it was.
+/// Marks a start as applied if its execution exists. That needs no operator, however old the attempt is.
 async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<(), Trouble> {
     let undecided = queued.store().undecided_starts(place);
     for (number, write) in undecided {
         let Ok(instance) = InstanceId::parse(&write.instance) else { continue };
-        // Each of the others would wait as long for a leader, and all partitions with them.
+        // Each further lookup would wait just as long for a leader, delaying all partitions.
         let Ok(found) = hub.instance(&instance, false).await else { break };
         if found.is_some_and(|found| found.execution == write.execution) {
             queued.change(|store| store.end(number, Ended::Done, String::new()))?;
@@ -101,7 +101,7 @@ async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<
     Ok(())
 }
 
-/// Whether the next one may follow.
+/// Sends one write. Returns whether the next may follow.
 async fn send_one(queued: &Queued, hub: &Hub, attempt: Attempt) -> Result<bool, Trouble> {
     let Attempt { number, instance, command, is_first } = attempt;
     let Ok(instance) = InstanceId::parse(&instance) else { return Ok(false) };
@@ -109,7 +109,7 @@ async fn send_one(queued: &Queued, hub: &Hub, attempt: Attempt) -> Result<bool, 
     queued.change(|store| settle(store, number, is_first, answer))
 }
 
-/// Keeps what an attempt came to; whether the next one may follow.
+/// Records an attempt's outcome. Returns whether the next write may follow.
 pub(super) fn settle(
     store: &mut Store,
     number: u64,
@@ -133,7 +133,7 @@ pub(super) fn settle(
             | Unavailable::Frozen
             | Unavailable::DiskFull,
         ) => {
-            // Surely not by this attempt; an earlier one still counts.
+            // This attempt was not applied, but an earlier one may have been.
             if is_first || mutants::active("queued-write-forgets-its-first-attempt") {
                 store.retry(number)?;
             }
@@ -143,7 +143,7 @@ pub(super) fn settle(
     store.end(number, ended, refused)
 }
 
-/// Why a partition refuses what can be queued.
+/// Describes a partition's refusal of a queued write.
 fn why(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::InstanceNotFound => "the instance does not exist",

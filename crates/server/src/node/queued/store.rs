@@ -20,14 +20,14 @@ use storage::{Applied, Batch, Durability, Tables};
 use crate::observe::codes;
 use crate::partition::mutants;
 
-/// In the data directory.
+/// The queue's file, relative to the data directory.
 pub(crate) const FILE: &str = "queued.redb";
-/// How long after its first attempt a write is sure to be known again.
+/// How long after its first attempt a write is certain to be deduplicated.
 const KNOWN_MS: u64 = REQUEST_WINDOW_SECONDS * 1_000 / 2;
-/// How many ended writes are remembered, so that their callers can look what came of them.
+/// Finished writes to retain, so that callers can look up their outcome.
 const ENDED_MAX: usize = 1_000;
 
-/// What may wait at most.
+/// The queue's capacity.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) writes: usize,
@@ -39,18 +39,18 @@ pub(super) const LIMITS: Limits = Limits { writes: 10_000, bytes: 64 << 20 };
 /// A queued write without its command. Times are milliseconds since 1970 by this node's clock.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Write {
-    /// The hub's number in the catalog.
+    /// The hub's id in the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     #[prost(string, tag = "2")]
     pub hub_name: String,
-    /// Where the instance is.
+    /// The instance's partition.
     #[prost(uint32, tag = "3")]
     pub partition: u32,
     /// The instance or entity.
     #[prost(string, tag = "4")]
     pub instance: String,
-    /// What is to be done, as one word.
+    /// The operation, as one word.
     #[prost(string, tag = "5")]
     pub verb: String,
     /// The command's size.
@@ -59,46 +59,46 @@ pub struct Write {
     /// When it was queued.
     #[prost(uint64, tag = "7")]
     pub queued_ms: u64,
-    /// When the first attempt began that may have succeeded; absent: it was surely not carried out.
-    /// 0: too long ago, or nobody knows when.
+    /// The start of the first attempt that may have succeeded, or 0 if that is unknown or too long ago. `None` if the
+    /// write was certainly not applied.
     #[prost(uint64, optional, tag = "8")]
     pub unsure_ms: Option<u64>,
-    /// What came of it.
+    /// The outcome, once the write has finished.
     #[prost(enumeration = "Ended", optional, tag = "9")]
     pub ended: Option<i32>,
     /// Why it was refused.
     #[prost(string, tag = "10")]
     pub refused: String,
-    /// Of a start: by which its instance is known.
+    /// For a start: the execution id that identifies its instance.
     #[prost(string, tag = "11")]
     pub execution: String,
-    /// By which a caller's repeat of it is known.
+    /// Identifies a caller's retry of this write.
     #[prost(message, optional, tag = "12")]
     pub request: Option<RequestId>,
-    /// And by which another write with the same key is not.
+    /// Distinguishes a retry from a different write with the same key.
     #[prost(fixed64, optional, tag = "13")]
     pub fingerprint: Option<u64>,
 }
 
-/// How a write has ended. Numbers are never used again.
+/// The outcome of a write. Discriminants are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum Ended {
     /// Applied by its partition.
     Done = 0,
-    /// The partition said no.
+    /// Refused by its partition.
     Refused = 1,
     /// Dropped by an operator.
     Dropped = 2,
 }
 
-/// What a write waits for, or what came of it.
+/// The state of a queued write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteStatus {
-    /// It waits for its partition.
+    /// Waiting to be sent to its partition.
     Waiting,
-    /// It may have been carried out, and nobody but a person can find out.
+    /// The outcome is unknown, and only an operator can determine it.
     Undecided,
-    /// It waits for nothing.
+    /// Finished, with this outcome.
     Ended(Ended),
 }
 
@@ -107,22 +107,22 @@ impl Write {
         if self.ended.is_some() {
             return WriteStatus::Ended(self.ended());
         }
-        // An attempt that is yet to come was made by a clock that has been set back since: of any age.
+        // An attempt time in the future means that the clock was set back, so the attempt's age is unknown.
         let is_known = |at: u64| at <= now_ms && now_ms - at < KNOWN_MS;
         if self.unsure_ms.is_none_or(is_known) { WriteStatus::Waiting } else { WriteStatus::Undecided }
     }
 }
 
-/// Why a write is not queued, or not changed.
+/// Why a write could not be queued or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    /// As much waits as may.
+    /// The queue is at capacity.
     #[error("this node's write queue is full ({writes} writes, {bytes} bytes)")]
     Full { writes: usize, bytes: u64 },
     /// The file cannot be read or written.
     #[error("cannot access this node's write queue: {0}")]
     File(String),
-    /// No other node speaks with this one any more.
+    /// This node was removed from the cluster.
     #[error("this node was removed from the cluster and would never send the write: it is not queued")]
     Removed,
 }
@@ -138,7 +138,7 @@ pub(super) struct Attempt {
     pub(super) number: u64,
     pub(super) instance: String,
     pub(super) command: Command,
-    /// No earlier attempt may have succeeded.
+    /// Whether all earlier attempts, if any, certainly failed.
     pub(super) is_first: bool,
 }
 
@@ -148,20 +148,20 @@ pub(super) struct Store {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     clock: Arc<dyn Clock>,
-    /// What the clocks said when it was opened, or when they were first trusted.
+    /// Wall-clock and monotonic time when the store was opened, or when the clock was first trusted.
     opened: (Duration, Duration),
     limits: Limits,
-    /// `None`: nothing was ever queued, and there is no file.
+    /// `None` until the first queued write creates the file.
     tables: Option<Tables>,
     trouble: Option<Trouble>,
     last: u64,
     writes: BTreeMap<u64, Write>,
-    /// Attempted before the node started. Its clock may have stood still since, so nobody knows yet how long ago.
+    /// Writes attempted before this start. Their age is not known yet, as the clock may have stopped meanwhile.
     unmeasured: BTreeSet<u64>,
 }
 
 impl Store {
-    /// Reads what is there. A file that cannot be read is left as it is, and nothing is queued.
+    /// Loads the queue. An unreadable file is left untouched and disables queueing.
     pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
         let (path, opened) = (data_dir.join(FILE), (clock.wall(), clock.monotonic()));
         let (tables, trouble, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
@@ -176,10 +176,10 @@ impl Store {
         store
     }
 
-    /// The clock shows the time by which partitions forget requests: attempts of before the start have an age.
+    /// Call once the clock shows cluster time, by which deduplication expires. Earlier attempts then have a known age.
     pub(super) fn trust_clock(&mut self) {
         if !std::mem::take(&mut self.unmeasured).is_empty() {
-            // It shows its own time again when the seeds fall silent.
+            // The clock falls back to local time if the seed nodes become unreachable.
             self.opened = (Duration::from_millis(self.now_ms()), self.clock.monotonic());
         }
     }
@@ -199,7 +199,7 @@ impl Store {
         Ok(())
     }
 
-    /// What is undecided now stays so, whatever the clock does: it may catch up with an attempt that was ahead of it.
+    /// Persists unknown outcomes, so that they stay unknown if the clock catches up with a future attempt time.
     pub(super) fn keep_doubts(&mut self) -> Result<(), Trouble> {
         let now = self.now_ms();
         let is_new =
@@ -210,25 +210,25 @@ impl Store {
             .try_for_each(|number| self.change(number, |write| write.unsure_ms = Some(0)).map(drop))
     }
 
-    /// The time of day, which is never behind what it would be had the clock not been set since the node started.
+    /// Wall-clock time that ignores backward adjustments since the node started.
     pub(super) fn now_ms(&self) -> u64 {
         let (wall, monotonic) = self.opened;
         let steady = wall + self.clock.monotonic().saturating_sub(monotonic);
         u64::try_from(self.clock.wall().max(steady).as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Why nothing can be queued or sent, if that is so.
+    /// The fault that prevents queueing and sending, if any.
     pub(super) fn trouble(&self) -> Option<&Trouble> {
         self.trouble.as_ref()
     }
 
-    /// All that is known, by number.
+    /// All stored writes, by number.
     pub(super) fn list(&self) -> Vec<(u64, Write, WriteStatus)> {
         let now = self.now_ms();
         self.writes.iter().map(|(number, write)| (*number, write.clone(), write.standing(now))).collect()
     }
 
-    /// The numbers of those that stand so.
+    /// The numbers of the writes whose status matches `so`.
     pub(super) fn numbers(&self, so: impl Fn(WriteStatus) -> bool) -> impl Iterator<Item = u64> {
         let now = self.now_ms();
         self.writes.iter().filter(move |(_, write)| so(write.standing(now))).map(|(number, _)| *number)
@@ -238,8 +238,8 @@ impl Store {
         self.writes.iter().filter(|(_, write)| write.ended.is_none()).map(|(number, write)| (*number, write))
     }
 
-    /// Whether a new write has to wait behind others: those of its instance, so that their order stays; and
-    /// those of its partition while nobody leads that, since they have tried in vain.
+    /// Whether a new write must queue behind others: those of its instance, to preserve order, or those of its
+    /// partition while that has no leader, since they have already failed to reach one.
     pub(super) fn is_behind(&self, new: &Write, is_led: bool) -> bool {
         let is_before = |write: &Write| {
             write.hub == new.hub
@@ -248,11 +248,11 @@ impl Store {
         self.open_writes().any(|(_, write)| is_before(write))
     }
 
-    /// The write that a new one repeats. Queued again, it might be sent when its partition has forgotten the first.
+    /// The write that `new` retries. A second copy might be sent after the partition's deduplication has expired.
     fn repeated(&self, new: &Write) -> Option<u64> {
         let (request, now) = (new.request.as_ref()?, self.now_ms());
         let stands_for_it = |write: &Write| match write.standing(now) {
-            // An attempt of the new one has to be remembered.
+            // If `new` may have been applied, its attempt must be recorded.
             WriteStatus::Waiting | WriteStatus::Undecided => new.unsure_ms.is_none(),
             WriteStatus::Ended(Ended::Done) => {
                 let sent = write.unsure_ms.unwrap_or(0).max(write.queued_ms);
@@ -271,7 +271,7 @@ impl Store {
             .map(|(number, _)| *number)
     }
 
-    /// Queues a write durably, and gives it a number; a repeat has that of its first time.
+    /// Queues a write durably and returns its number. A retry gets the original's number.
     pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, Trouble> {
         write.request = command.request_mut().and_then(|request| request.clone());
         write.fingerprint = command.fingerprint();
@@ -291,12 +291,12 @@ impl Store {
         Ok(number)
     }
 
-    /// Partitions for which something waits.
+    /// Partitions with pending writes.
     pub(super) fn places(&self) -> BTreeSet<(u32, u32)> {
         self.open_writes().map(|(_, write)| (write.hub, write.partition)).collect()
     }
 
-    /// Starts of a partition that may have been carried out.
+    /// A partition's starts whose outcome is unknown.
     pub(super) fn undecided_starts(&self, place: (u32, u32)) -> Vec<(u64, Write)> {
         let now = self.now_ms();
         let starts = self.open_writes().filter(|(_, write)| {
@@ -320,8 +320,8 @@ impl Store {
         })
     }
 
-    /// The next write of a partition, of another instance than those that are `begun`. From now on it may have been
-    /// carried out.
+    /// Begins an attempt at a partition's next write, skipping the instances in `begun`. From then on the write counts
+    /// as possibly applied.
     pub(super) fn begin(&mut self, place: (u32, u32), begun: &[Attempt]) -> Result<Option<Attempt>, Trouble> {
         let is_free = |write: &Write| begun.iter().all(|it| it.instance != write.instance);
         let next = self.sendable().find(|(_, write)| (write.hub, write.partition) == place && is_free(write));
@@ -340,23 +340,23 @@ impl Store {
         Ok(Some(Attempt { number, instance, command, is_first }))
     }
 
-    /// A write was surely not carried out, and is sent when its partition is led. `false`: there is none.
+    /// Marks a write as not applied, to be sent once its partition has a leader. `false` if it is not pending.
     pub(super) fn retry(&mut self, number: u64) -> Result<bool, Trouble> {
         let is_there = self.change(number, |write| write.unsure_ms = None)?;
         self.unmeasured.remove(&number);
         Ok(is_there)
     }
 
-    /// An attempt may have succeeded, also if a person has decided otherwise while it was under way.
+    /// Records that an attempt may have succeeded, even if an operator decided otherwise while it was in flight.
     pub(super) fn doubt(&mut self, number: u64) -> Result<(), Trouble> {
         if self.writes.get(&number).is_some_and(|write| write.unsure_ms.is_none()) {
-            // It was too old to be repeated when the person was asked.
+            // It was already too old to retry when the operator decided.
             self.change(number, |write| write.unsure_ms = Some(0))?;
         }
         Ok(())
     }
 
-    /// A person has found that out. It is not said of an attempt that may still be under way.
+    /// Records an operator's finding that a write was not applied. Ignored while an attempt may be in flight.
     pub(super) fn decide(&mut self, number: u64) -> Result<bool, Trouble> {
         match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
             Some(WriteStatus::Undecided) => self.retry(number),
@@ -365,11 +365,11 @@ impl Store {
         }
     }
 
-    /// A write waits no more. `false`: there is none that does.
+    /// Finishes a write. `false` if no such write is pending.
     pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, Trouble> {
         self.change(number, |write| {
             if ended == Ended::Refused {
-                // Only so many are kept, and their callers have gone away content.
+                // Log it: only recent outcomes are retained, and the caller assumes success.
                 let (code, hub, Write { instance, verb, .. }) =
                     (codes::QUEUED_REFUSED.id, &write.hub_name, &*write);
                 tracing::warn!(
@@ -387,7 +387,7 @@ impl Store {
         })
     }
 
-    /// No write of a partition waits any more.
+    /// Refuses all pending writes of a partition.
     pub(super) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), Trouble> {
         let of_place = self.open_writes().filter(|(_, write)| (write.hub, write.partition) == place);
         let numbers: Vec<u64> = of_place.map(|(number, _)| number).collect();
@@ -402,8 +402,8 @@ impl Store {
         if write.ended.is_some() {
             more.push((key(b'c', number), None));
             let ended = || self.writes.iter().filter(|(_, write)| write.ended.is_some());
-            // Refusals last: their callers were told that the write is queued, and have yet to hear of it.
-            // But they have no more than half of the room for themselves, or nothing else could be looked up.
+            // Evict refusals last, because their callers know only that the write was queued. This applies to at most
+            // half of the capacity, or refusals would crowd out all other outcomes.
             let is_refusal = |write: &Write| write.ended() == Ended::Refused;
             let are_few = ended().filter(|(_, write)| is_refusal(write)).count() <= ENDED_MAX / 2;
             let first = ended().min_by_key(|(_, write)| is_refusal(write) == are_few);
@@ -415,7 +415,7 @@ impl Store {
         Ok(true)
     }
 
-    /// Writes a row and others with it, durably. After a failure the file is not touched again.
+    /// Durably stores a write together with `more` rows. After a failure the file is not touched again.
     fn put(&mut self, number: u64, write: Write, more: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Trouble> {
         if let Some(trouble) = &self.trouble {
             return Err(trouble.clone());
@@ -426,7 +426,7 @@ impl Store {
         let lost = || Trouble::File("the queue is not open".to_owned());
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         if number > self.last {
-            // No start would find a new write. Those that wait are still sent, for as long as this process lives.
+            // A new write to a moved file would be lost at restart. This process still sends the pending ones.
             tables.check_named().map_err(file)?;
         }
         let last = self.last.max(number);
@@ -448,7 +448,7 @@ impl Store {
     }
 }
 
-/// `c` and a number: a command; `w` and a number: the rest of that write.
+/// The prefix `c` keys a write's command, and `w` its metadata. The write's number follows.
 fn key(room: u8, number: u64) -> Bytes {
     [&[room][..], &number.to_be_bytes()].concat().into()
 }
@@ -477,14 +477,14 @@ mod tests {
             Store::open(Arc::new(self.disk.clone()), Path::new("data"), self.clock.clone(), limits)
         }
 
-        /// The process is killed and starts again.
+        /// Simulates a crash and restart.
         fn reopen(&self, store: Store) -> Store {
             let mut store = self.reopen_unheard(store);
             store.trust_clock();
             store
         }
 
-        /// The same, and no seed has said yet what time it is.
+        /// Like `reopen`, but no seed node has confirmed the time yet.
         fn reopen_unheard(&self, store: Store) -> Store {
             self.disk.halt();
             drop(store);
@@ -501,7 +501,7 @@ mod tests {
         Command::RaiseEvent(RaiseEvent { name: name.to_owned(), ..RaiseEvent::default() })
     }
 
-    /// The next write, as `instance name`; it is left as if the process died while it was sent.
+    /// Begins the next write and returns it as `instance name`. It stays in flight, as if the process had died.
     fn next(store: &mut Store) -> Option<String> {
         let Attempt { instance, command, .. } = store.begin(PLACE, &[]).expect("the disk works")?;
         let Command::RaiseEvent(event) = command else { panic!("an event") };
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_away_takes_no_new_write_and_what_waits_is_sent() {
+    fn moved_file_rejects_new_writes_but_pending_ones_are_sent() {
         let world = World::new();
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
@@ -523,20 +523,20 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_falls_back_by_a_commit_has_the_last_write() {
+    fn last_write_survives_a_rollback_by_one_commit() {
         let world = World::new();
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
         world.disk.halt();
         drop(store);
         world.disk.restart(Restart::PowerCut);
-        // Which of redb's two commit slots counts.
+        // This bit selects between redb's two commit slots.
         assert!(world.disk.flip_bit(&Path::new("data").join(FILE), 9, 0));
         assert_eq!(next(&mut world.open(9)).as_deref(), Some("a one"));
     }
 
     #[test]
-    fn what_was_queued_is_there_after_a_power_cut_and_goes_out_in_order() {
+    fn queued_writes_survive_a_power_cut_and_are_sent_in_order() {
         let world = World::new();
         let mut store = world.open(9);
         for (instance, name) in [("a", "one"), ("b", "two"), ("a", "three")] {
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_with_the_same_key_is_not_queued_again() {
+    fn retry_with_the_same_key_is_not_queued_again() {
         let world = World::new();
         let keyed = |key: &str| {
             let request = Some(RequestId { source: key.to_owned(), counter: 0 });
@@ -589,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_refuses_and_takes_more_when_something_has_left() {
+    fn full_queue_rejects_writes_until_one_finishes() {
         let world = World::new();
         let mut store = world.open(2);
         let large = event(&"x".repeat(1_000));
@@ -603,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_happened_too_long_ago_waits_for_a_person_and_holds_up_its_instance_alone() {
+    fn old_unknown_outcome_awaits_an_operator_and_blocks_only_its_instance() {
         let world = World::new();
         let mut store = world.open(9);
         for (instance, name) in [("a", "one"), ("a", "two"), ("b", "three")] {
@@ -619,7 +619,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_was_in_vain_does_not_count_and_one_before_it_does() {
+    fn failed_attempt_is_discounted_but_an_earlier_uncertain_one_is_not() {
         let world = World::new();
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_makes_no_attempt_younger() {
+    fn setting_the_clock_back_does_not_reduce_an_attempts_age() {
         let world = World::new();
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
@@ -650,7 +650,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stood_still_while_the_node_was_off_makes_no_attempt_younger() {
+    fn clock_stopped_during_downtime_does_not_reduce_an_attempts_age() {
         let world = World::new();
         let mut store = world.open(9);
         for (instance, name) in [("a", "one"), ("a", "two"), ("b", "three")] {
@@ -659,7 +659,7 @@ mod tests {
         assert_eq!(next(&mut store).as_deref(), Some("a one"));
         let mut store = world.reopen_unheard(store);
         assert_eq!(next(&mut store).as_deref(), Some("b three"));
-        // The seeds say that an hour has passed, and fall silent.
+        // The seed nodes report that an hour has passed, then become unreachable.
         world.clock.jump_wall(Duration::from_secs(1_003_600));
         store.trust_clock();
         world.clock.jump_wall(Duration::from_secs(1_000_000));
@@ -667,7 +667,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_say_of_an_attempt_under_way_that_it_was_in_vain() {
+    fn attempt_in_flight_cannot_be_declared_not_applied() {
         let world = World::new();
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
@@ -680,7 +680,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_remembered_however_many_writes_are_done_before_and_after() {
+    fn refusal_is_retained_however_many_writes_succeed_around_it() {
         let mut store = World::new().open(9);
         let done = Write { ended: Some(Ended::Done.into()), ..write("b") };
         store.push(write("a"), event("one")).expect("there is room");
@@ -708,7 +708,7 @@ mod tests {
     }
 
     #[test]
-    fn old_refusals_leave_room_for_what_came_of_new_writes() {
+    fn old_refusals_do_not_crowd_out_new_outcomes() {
         let mut store = World::new().open(9);
         store.push(write("a"), event("one")).expect("there is room");
         store.push(write("b"), event("two")).expect("there is room");

@@ -43,7 +43,7 @@ pub use topic::*;
 pub use upgrade::*;
 pub use work::*;
 
-/// The reference page's place in the repository.
+/// Path of the reference page, relative to the repository root.
 pub const REFERENCE_PATH: &str = "docs/reference/errors.md";
 
 /// Severity of a code.
@@ -197,7 +197,7 @@ mod tests {
         let mut files = Vec::new();
         sources(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &mut files);
         for (file, text) in files {
-            // A quoted code that ends its literal is meant; prose and patterns are not.
+            // Match only literals that are exactly a code, not prose or patterns.
             for literal in text.split('"').filter(|literal| literal.len() == 7 && literal.starts_with("OL-"))
             {
                 let is_no_code = literal == "OL-0000";

@@ -1,6 +1,6 @@
 //! `OL-3xxx`: work items and the workers that take them.
 //!
-//! Not here: failures of user code. They belong to the instance and have no code.
+//! Failures of user code belong to the instance and have no error code.
 
 super::codes! { WORK_CODES
     Error STALE_WORK_ITEM "OL-3001" "work item is no longer assigned to this worker" {

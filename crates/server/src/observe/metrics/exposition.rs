@@ -5,13 +5,13 @@
 
 use super::Metrics;
 
-/// Of [`Metrics::open_metrics`].
+/// The content type of [`Metrics::open_metrics`].
 pub const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Of [`Metrics::classic`].
+/// The content type of [`Metrics::classic`].
 pub const CLASSIC_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 impl Metrics {
-    /// Everything as OpenMetrics text.
+    /// Renders all metrics as OpenMetrics text.
     pub fn open_metrics(&self) -> String {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry)
@@ -19,7 +19,7 @@ impl Metrics {
         text
     }
 
-    /// Everything in the classic text format.
+    /// Renders all metrics in the classic Prometheus text format.
     pub fn classic(&self) -> String {
         classic(&self.open_metrics())
     }

@@ -29,15 +29,15 @@ pub struct HubMetrics {
     pub events_raised: Counter,
     /// Turns accepted from workers.
     pub turns: Counter,
-    /// From handing a turn to a worker to its answer.
+    /// Time from dispatching a turn to receiving its result.
     pub turn_seconds: Histogram,
     /// Activities that a worker answered with a result.
     pub activities_completed: Counter,
     /// Activities that a worker answered with a failure.
     pub activities_failed: Counter,
-    /// From handing an activity to a worker to its answer.
+    /// Time from dispatching an activity to receiving its result.
     pub activity_seconds: Histogram,
-    /// Entity operations that workers have done, failed ones too.
+    /// Entity operations executed, including failed ones.
     pub operations: Counter,
     /// Transactions that committed.
     pub transactions_committed: Counter,
@@ -49,9 +49,9 @@ pub struct HubMetrics {
     pub transaction_operations: Counter,
     /// Entity batches accepted from workers.
     pub batches: Counter,
-    /// From handing a batch to a worker to its answer.
+    /// Time from dispatching an entity batch to receiving its result.
     pub batch_seconds: Histogram,
-    /// From scheduling an activity to handing it to a worker.
+    /// Time from scheduling an activity to dispatching it.
     pub activity_wait_seconds: Histogram,
     /// How long after its due time a timer was fired.
     pub timer_lateness_seconds: Histogram,
@@ -67,11 +67,11 @@ pub struct HubMetrics {
     pub batches_without_worker: Gauge,
     /// Entity batches that wait for a worker.
     pub batches_waiting: Gauge,
-    /// Turns that workers have.
+    /// Turns assigned to workers.
     pub turns_in_flight: Gauge,
-    /// Activities that workers have.
+    /// Activities assigned to workers.
     pub activities_in_flight: Gauge,
-    /// Entity batches that workers have.
+    /// Entity batches assigned to workers.
     pub batches_in_flight: Gauge,
     /// Work items redelivered after their worker disconnected.
     pub redelivered: Counter,
@@ -87,17 +87,17 @@ pub struct HubMetrics {
     pub workers: Gauge,
     /// Workers rejected because another app owns the hub.
     pub workers_refused: Counter,
-    /// Lifecycle events that a receiver has taken.
+    /// Lifecycle events that a receiver accepted.
     pub events_delivered: Counter,
     /// Lifecycle events that a receiver refused.
     pub events_refused: Counter,
     /// Lifecycle events discarded before delivery.
     pub events_missed: Counter,
-    /// Posts of lifecycle events that failed and are repeated.
+    /// Webhook requests that failed and are retried.
     pub posts_failed: Counter,
 }
 
-/// One family each, labelled with the hub.
+/// One family per metric, labelled by hub.
 #[derive(Debug, Clone)]
 pub(super) struct HubFamilies {
     pub(super) instances: Gauges,

@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 
 use super::{Gauges, Labels};
 
-/// Who owns which hub, as one node sees it.
+/// Hub ownership, as seen by this node.
 #[derive(Debug, Default)]
 pub struct LeaseMetrics {
     pub(super) owner: Gauges,
@@ -38,13 +38,13 @@ struct Shown {
 /// Gauge values for one hub.
 #[derive(Debug, Clone, Default)]
 pub struct LeaseSeen {
-    /// The hub.
+    /// The hub's name.
     pub hub: String,
     /// The catalog's lease data is missing or stale, so only `leaderless` is valid.
     pub is_unheard: bool,
     /// Each site and whether it owns the hub. Empty if another node reports ownership.
     pub sites: Vec<(String, bool)>,
-    /// The epoch.
+    /// The app lease's epoch.
     pub epoch: u64,
     /// Seconds without an owner.
     pub unowned: u64,
@@ -52,7 +52,7 @@ pub struct LeaseSeen {
     pub moving: u64,
     /// Partitions led here with an older epoch.
     pub behind: u64,
-    /// Partitions of which no leader is known.
+    /// Partitions without a known leader.
     pub leaderless: u64,
     /// The app that owns the hub, or "".
     pub app: String,
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_seen_any_more_is_not_shown() {
+    fn stale_series_are_removed() {
         let metrics = Metrics::new("", Duration::ZERO);
         let sites = |west: bool| vec![("west".to_owned(), west), ("east".to_owned(), !west)];
         let seen = |sites| LeaseSeen { hub: "orders".to_owned(), sites, epoch: 3, ..LeaseSeen::default() };
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn that_nobody_leads_is_all_that_is_shown_while_the_lease_is_not_heard_of() {
+    fn only_leaderless_partitions_are_exported_while_the_lease_is_unknown() {
         let metrics = Metrics::new("", Duration::ZERO);
         let hub = "orders".to_owned();
         metrics.leases.show(&[LeaseSeen { hub: hub.clone(), unowned: 9, ..LeaseSeen::default() }]);

@@ -40,7 +40,7 @@ pub use upgrade::UpgradeMetrics;
 
 use hub::HubFamilies;
 
-/// The reference page's place in the repository.
+/// Path of the reference page, relative to the repository root.
 pub const REFERENCE_PATH: &str = "docs/reference/metrics.md";
 
 /// Names and values of one time series' labels.
@@ -50,7 +50,7 @@ type Counters = Family<Labels, Counter>;
 type Gauges = Family<Labels, Gauge>;
 type Histograms = Family<Labels, Histogram, fn() -> Histogram>;
 
-/// Everything a node counts.
+/// All metrics of a node.
 pub struct Metrics {
     registry: Registry,
     described: Vec<Described>,
@@ -61,7 +61,7 @@ pub struct Metrics {
     pub partitions: PartitionMetrics,
     /// HTTP and gRPC metrics.
     pub requests: RequestMetrics,
-    /// Who owns which hub.
+    /// App lease metrics.
     pub leases: LeaseMetrics,
     /// The current rolling upgrade.
     pub upgrades: UpgradeMetrics,
@@ -82,7 +82,7 @@ pub struct Metrics {
 pub struct LogMetrics {
     /// Entries that became durable.
     pub commits: Counter,
-    /// Syncs of the log: one serves all that were waiting.
+    /// WAL syncs. One sync covers all pending appends.
     pub syncs: Counter,
     /// Time of one sync.
     pub sync_seconds: SyncHistogram,
@@ -90,7 +90,7 @@ pub struct LogMetrics {
     pub bytes: Counter,
     /// Frames appended to the log.
     pub frames: Counter,
-    /// Files of the log.
+    /// WAL segment files.
     pub segments: Gauge,
     /// 1 after a failed sync.
     pub poisoned: Gauge,
@@ -127,7 +127,7 @@ pub struct PartitionMetrics {
     pub halted: Gauge,
     /// 1 while this node yields leadership because its links are slow.
     pub links_slow: Gauge,
-    /// Witnesses that take no more of their partition's log.
+    /// Witnesses whose log has reached its size limit.
     pub witnesses_full: Gauge,
     /// Replicas with a state mismatch that no majority can resolve.
     pub disputed: Gauge,
@@ -139,13 +139,13 @@ pub struct PartitionMetrics {
     pub quorum_lost: Gauge,
     /// 1 while the catalog is in declared quorum loss.
     pub catalog_quorum_lost: Gauge,
-    /// Clients' writes that wait here for a leader.
+    /// Client writes queued on this node until a leader is reachable.
     pub queued: Gauge,
     /// Queued writes with an unknown outcome.
     pub undecided: Gauge,
     /// Times a partition of this node got a new leader.
     pub leader_changes: Counter,
-    /// Messages between partitions sent, repeats included.
+    /// Messages sent between partitions, including retries.
     pub messages_sent: Counter,
     /// Messages to other replicas.
     pub replica_messages: Counter,
@@ -155,7 +155,7 @@ pub struct PartitionMetrics {
     pub rows_read: Counter,
 }
 
-/// A histogram of times from 50 µs to about 13 s: what syncs and commits take.
+/// A histogram for sync and commit latencies, from 50 µs to about 13 s.
 #[derive(Debug, Clone)]
 pub struct SyncHistogram(pub Histogram);
 
@@ -181,7 +181,7 @@ pub struct RequestMetrics {
 }
 
 impl RequestMetrics {
-    /// Counts one HTTP answer. `route` is the pattern, not the path.
+    /// Counts one HTTP response. `route` is the pattern, not the path.
     pub fn http_answered(&self, method: &str, route: &str, status: u16, time: std::time::Duration) {
         let mut labels = vec![("method", method.to_owned()), ("route", route.to_owned())];
         self.http_seconds.get_or_create(&labels).observe(time.as_secs_f64());
@@ -189,8 +189,7 @@ impl RequestMetrics {
         self.http.get_or_create(&labels).inc();
     }
 
-    /// Counts one gRPC answer; `code` is the status code's name. Keep the counter for calls that
-    /// are frequent.
+    /// The counter of gRPC responses for a method and status code name. Cache it for frequent calls.
     pub fn grpc_handled(&self, method: &'static str, code: &'static str) -> Counter {
         self.grpc.get_or_create_owned(&vec![("method", method.to_owned()), ("code", code.to_owned())])
     }
@@ -266,7 +265,7 @@ impl Metrics {
         self.hubs.instances.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Sets how many of a hub's instances and entities no worker can take; `None`: the hub is not open.
+    /// Sets a hub's counts of instances and entities that no worker can take. `None` if the hub is not open.
     pub fn set_stuck(&self, hub: &str, instances: Option<u64>, entities: Option<u64>) {
         let labels = vec![("hub", hub.to_owned())];
         for (gauges, count) in [(&self.hubs.stuck, instances), (&self.hubs.stuck_entities, entities)] {
@@ -281,7 +280,7 @@ impl Metrics {
         }
     }
 
-    /// Sets how many of a hub's locks have one trouble; `None`: it is not known.
+    /// Sets the number of a hub's locks with one kind of issue. `None` if it is unknown.
     pub fn set_troubled_locks(&self, hub: &str, trouble: &str, count: Option<usize>) {
         let labels = vec![("hub", hub.to_owned()), ("trouble", trouble.to_owned())];
         match count {
@@ -294,7 +293,7 @@ impl Metrics {
         }
     }
 
-    /// Forgets a removed hub's time series of instances.
+    /// Removes an instance count series of a removed hub.
     pub fn forget_instances(&self, hub: &str, status: &str) {
         self.hubs.instances.remove(&vec![("hub", hub.to_owned()), ("status", status.to_owned())]);
     }
@@ -313,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hub_s_counts_are_written_with_its_name() {
+    fn hub_metrics_are_labelled_with_the_hub_name() {
         let metrics = Metrics::new("0.1.0", Duration::from_secs(1_700_000_000));
         let hub = metrics.hub("orders");
         hub.started.inc();
@@ -332,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stays_of_a_hub_that_is_no_more() {
+    fn removed_hub_leaves_no_series() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
         metrics.set_stuck("old", Some(1), Some(1));
@@ -344,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handle_of_the_same_hub_counts_on_the_same_series() {
+    fn handles_of_one_hub_share_their_series() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         metrics.hub("a").started.inc();
         metrics.hub("a").started.inc();

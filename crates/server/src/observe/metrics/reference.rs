@@ -1,4 +1,4 @@
-//! The reference page of metrics, written from the registry.
+//! Generates the metrics reference page from the registry.
 //!
 //! A test compares the page in the repository with this; `UPDATE_DOCS=1` lets the test rewrite it.
 

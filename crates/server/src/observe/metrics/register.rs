@@ -18,7 +18,7 @@ pub(super) fn seconds_fine() -> Histogram {
     Histogram::new(exponential_buckets(0.000_05, 2.0, 19))
 }
 
-/// From 1 ms to about 4.7 hours in factors of 4: what user code takes.
+/// From 1 ms to about 4.7 hours in factors of 4: durations of user code.
 pub(super) fn seconds_coarse() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 4.0, 13))
 }
@@ -36,7 +36,7 @@ pub(crate) struct Described {
     pub(crate) help: &'static str,
 }
 
-/// Fills a registry and remembers what is in it.
+/// Registers metrics and records their descriptions.
 pub(crate) struct Register {
     registry: Registry,
     described: Vec<Described>,
@@ -51,17 +51,17 @@ impl Register {
         (self.registry, self.described)
     }
 
-    /// A number of things.
+    /// Registers a metric without a unit.
     fn add(&mut self, name: &str, labels: &'static str, help: &'static str, metric: impl Metric) {
         self.put(name, None, (labels, help), metric);
     }
 
-    /// A number of seconds.
+    /// Registers a metric in seconds.
     fn seconds(&mut self, name: &str, labels: &'static str, help: &'static str, metric: impl Metric) {
         self.put(name, Some(Unit::Seconds), (labels, help), metric);
     }
 
-    /// A number of bytes.
+    /// Registers a metric in bytes.
     fn bytes(&mut self, name: &str, labels: &'static str, help: &'static str, metric: impl Metric) {
         self.put(name, Some(Unit::Bytes), (labels, help), metric);
     }

@@ -46,9 +46,9 @@ pub enum Job {
     },
     /// See [`SharedLog::read`].
     Read(GroupKey, ReadReply),
-    /// Close the log cleanly and end.
+    /// Closes the WAL cleanly and stops the thread.
     Close {
-        /// Told once the log is closed.
+        /// Notified once the WAL is closed.
         done: SyncSender<Result<(), storage::Error>>,
     },
 }
@@ -77,14 +77,14 @@ pub(super) enum Inline {
 pub fn options(segment_bytes: u64, entropy: &dyn Entropy) -> storage::log::Options {
     let mut bytes = [0; 8];
     entropy.fill(&mut bytes);
-    // Half of all numbers are above the first, and none is 0.
+    // Leave half of the range for later ordinals, and avoid 0.
     let first_ordinal = (u64::from_le_bytes(bytes) >> 1).max(1);
     storage::log::Options { segment_bytes, first_ordinal, ..Default::default() }
 }
 
 /// How often a full disk is tried again.
 const RETRY: Duration = Duration::from_millis(250);
-/// How long an idle log waits before it records how far it is durable.
+/// How long an idle WAL waits before it writes a durability marker.
 const IDLE: Duration = Duration::from_millis(500);
 
 /// Runners do not write inline to a slower disk, which would stall their other partitions.
@@ -92,7 +92,7 @@ const QUICK: Duration = Duration::from_millis(1);
 /// Slower syncs are logged.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// Bytes of entries in one append; what waits is split into several, with one sync for all.
+/// Maximum bytes of entries per append. A larger batch is split into several appends with one sync.
 const APPEND_BYTES: usize = 8 << 20;
 
 /// A cloneable handle for writing to the WAL.
@@ -290,12 +290,12 @@ pub fn run(shared: &SharedLog, calm: fn()) {
 
 type Close = Option<SyncSender<Result<(), storage::Error>>>;
 
-/// What is written and synced together.
+/// Records that are written and synced together.
 #[derive(Default)]
 struct Batch {
-    /// Those that are not in a portion yet.
+    /// Records not yet assigned to a portion.
     records: Vec<Record>,
-    /// How many entries there are in all.
+    /// The total number of entries.
     entries: u64,
     vouch: bool,
     owners: Vec<(Address, u64)>,
@@ -365,8 +365,8 @@ impl Writer<'_> {
                     });
                 }
             }
-            // Only a stop gives up on a full disk. What was not written was never acknowledged, and
-            // the log is as good as before.
+            // Only shutdown stops waiting on a full disk. The unwritten records were never acknowledged, and the WAL is
+            // intact.
             Err(error @ storage::Error::Full { .. }) => {
                 tracing::warn!(code = error.code(), %error, "stopped with a full disk; unacknowledged writes were discarded");
             }
@@ -380,7 +380,7 @@ impl Writer<'_> {
         open.count();
     }
 
-    /// As few writes as the limits allow, and one sync; a vote costs a second.
+    /// Uses as few writes as the limits allow, and one sync. A vote needs a second sync.
     fn commit(
         &mut self,
         open: &mut OpenLog,
@@ -484,10 +484,9 @@ fn entries(records: &[Record]) -> u64 {
     u64::try_from(records.iter().map(count).sum::<usize>()).unwrap_or(u64::MAX)
 }
 
-/// Records in order, in portions of at most [`APPEND_BYTES`] or one entry. Splitting the entries of
-/// one record is harmless: a crash between two portions leaves a shorter log, and nothing was
-/// acknowledged. Only entries begin a portion: a replica that wipes its data must not be found
-/// ended, or begun without its state.
+/// Splits records, in order, into portions of at most [`APPEND_BYTES`] or one entry. Splitting a record's entries is
+/// safe: a crash between portions leaves a shorter log, and nothing was acknowledged. Only entries start a portion, so
+/// that a crash cannot leave a wiped replica's log ended, or restarted without its state.
 fn portions(records: Vec<Record>) -> Vec<Vec<Record>> {
     let mut portions = vec![Vec::new()];
     let mut bytes = 0;
@@ -665,7 +664,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_while_the_disk_is_full_closes_a_log_that_is_as_good_as_before() {
+    fn stopping_on_a_full_disk_leaves_the_wal_intact() {
         let disk = SimDisk::new(1);
         let options = storage::log::Options::small();
         let open = || Wal::open(Arc::new(disk.clone()), Path::new("/log"), options.clone());
@@ -701,7 +700,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_behind_entries_that_wait_for_room_makes_it() {
+    fn a_compaction_queued_behind_blocked_entries_frees_space_for_them() {
         let (disk, options) = (SimDisk::new(1), storage::log::Options::small());
         let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/log"), options).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
@@ -730,7 +729,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_contradict_one_group_s_log_stop_no_other() {
+    fn inconsistent_records_of_one_group_do_not_stop_others() {
         let (mut log, _) =
             Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), Default::default()).expect("a new log");
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
@@ -758,7 +757,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metrics_say_how_many_segments_there_are_whether_more_or_fewer() {
+    fn the_segment_metric_follows_growth_and_shrinkage() {
         let options = storage::log::Options::small();
         let (mut log, _) =
             Wal::open(Arc::new(SimDisk::new(1)), Path::new("/log"), options).expect("a new log");
@@ -769,7 +768,7 @@ mod tests {
         let mut seen = Vec::new();
         for first in 1..=5 {
             if first == 5 {
-                // What is no longer needed goes when the next segment begins.
+                // Obsolete segments are deleted when the next segment starts.
                 open.log.append(&[Record::Compacted { group: GROUP, upto: 4 }]).expect("there is room");
             }
             let entries = vec![vec![1; 50_000].into()];
@@ -781,7 +780,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_one_append_may_hold_is_split_at_entries() {
+    fn an_oversized_batch_is_split_at_entries() {
         let entries = vec![Bytes::from(vec![0; 5 << 20]); 3];
         let records =
             vec![Record::Opened { group: GROUP }, Record::Entries { group: GROUP, first: 7, entries }];
@@ -801,7 +800,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_log_and_its_new_beginning_are_in_one_append() {
+    fn the_end_and_restart_of_a_log_share_one_append() {
         let group = GROUP;
         let entries = vec![Bytes::from(vec![0; APPEND_BYTES - SMALL_RECORD_BYTES])];
         let records = vec![
@@ -814,7 +813,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_one_append() {
+    fn a_batch_within_the_limit_is_one_append() {
         let entries = vec![Bytes::from_static(b"entry"); 100];
         assert_eq!(portions(vec![Record::Entries { group: GROUP, first: 1, entries }]).len(), 1);
     }

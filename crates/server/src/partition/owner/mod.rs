@@ -61,7 +61,7 @@ impl Partition {
         }
     }
 
-    /// An entry that raises the lease was applied: what is handed out from now on is of the new epoch.
+    /// Handles an applied lease raise. Work dispatched from now on belongs to the new epoch.
     pub(super) fn on_raised(&mut self, owner: Owner, effects: &Effects, outputs: &mut Outputs) {
         let is_done = effects.iter().any(|effect| matches!(effect, Effect::Reply(Reply::Done)));
         if let (true, Some(leader)) = (is_done, &mut self.leader) {

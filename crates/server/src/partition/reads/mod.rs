@@ -73,7 +73,7 @@ impl Partition {
         }
         let Some(leader) = &mut self.leader else { return };
         if let Some(answer) = leader.reads.remove(&Ticket(id)) {
-            // At least what the answer saw; more only where more is held already.
+            // This covers everything that the query read. It is higher only if later outputs are already held.
             leader.hold(self.applied.index, AwaitingCommit::Settle(Ticket(id), Settled::Answer(Ok(answer))));
         }
     }

@@ -30,18 +30,18 @@ impl ScheduleMoves {
         self.news.notify_one();
     }
 
-    /// Others may have led meanwhile.
+    /// Marks all schedules as changed, because another replica may have led meanwhile.
     pub(crate) fn of_any(&self) {
         *self.lock() = None;
         self.news.notify_one();
     }
 
-    /// What has moved since the last call; `None`: that is not known.
+    /// The changes since the last call; `None` if they are unknown.
     pub(crate) fn take(&self) -> Option<Moved> {
         self.lock().replace(Moved::new())
     }
 
-    /// Returns when there may be something to take.
+    /// Waits until there may be changes.
     pub(crate) async fn until_some(&self) {
         self.news.notified().await;
     }

@@ -152,7 +152,7 @@ pub enum Query {
     Fitness(WorkerCoverage),
     /// A partition's dictionaries and queues. From edition 5 on.
     Collections(Box<collections::Read>),
-    /// Who holds a singleton.
+    /// A singleton's holder.
     Singleton {
         /// Its name.
         name: String,
@@ -163,7 +163,7 @@ pub enum Query {
     Hubs,
     /// The nodes of the cluster.
     Nodes,
-    /// Where the replicas of a hub's partitions are to be.
+    /// The desired replica placement of a hub's partitions.
     Placements {
         /// The hub's id; 0 for the catalog.
         hub: HubId,
@@ -172,7 +172,7 @@ pub enum Query {
     },
     /// Which site owns each of the catalog's hubs.
     Leases,
-    /// Which site owns one hub. It is answered as [`Query::Leases`] is: by an older node with all of them.
+    /// Which site owns one hub. The result is that of [`Query::Leases`]; an older node returns all leases.
     Lease {
         /// The task hub's id.
         hub: HubId,
@@ -188,7 +188,7 @@ pub enum Query {
     Reports,
     /// The catalog's credentials.
     Credentials,
-    /// A page of the audit log, of the catalog.
+    /// A page of the catalog's audit log.
     Deeds {
         /// Start after this number.
         after: u64,

@@ -17,22 +17,23 @@ use crate::partition::mutants;
 
 /// Polling interval: other partitions' checkpoints free budget without notification.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Bytes of changes that commands which have waited make in one round: other partitions wait for its end.
+/// Maximum bytes that queued commands may change per round, since other partitions wait for the round to end.
 const ROUND_BYTES: usize = 512 << 10;
 
-/// How far replicas may be ahead of their tables, and what may wait meanwhile.
+/// Limits on how far replicas may run ahead of their checkpoints, and on the events queued meanwhile.
 #[derive(Debug, Clone)]
 pub struct Backpressure {
-    /// Leaders take no commands beyond so many times the budget of changes.
+    /// The multiple of the change budget at which leaders stop taking commands.
     pub leaders_at: usize,
-    /// Nor do they fire timers or go on with cascades. More: what is begun goes before what is new.
+    /// The multiple at which they also stop timers and cascades. It is higher, so work in progress has priority.
     pub chores_at: usize,
     /// The higher threshold at which followers stop taking entries, so that on similar disks
     /// leaders throttle first and no snapshot is needed.
     pub followers_at: usize,
     /// The budget for queued events. Excess events are refused.
     pub waiting: Budget,
-    /// So is what has waited so long. Less than calls are held, so their callers know that nothing was changed.
+    /// Events queued for this long are refused too. It is below the hold time of calls, so callers learn that nothing
+    /// was changed.
     pub patience: Duration,
 }
 
@@ -48,7 +49,7 @@ impl Default for Backpressure {
     }
 }
 
-/// What waits at one replica, the oldest first.
+/// One replica's queued events, oldest first.
 #[derive(Debug)]
 pub(in crate::partition) struct Waiting {
     events: VecDeque<(Timestamp, Event)>,
@@ -94,8 +95,8 @@ fn bytes_of(event: &Event) -> usize {
 }
 
 impl Partition {
-    /// Bytes of changes that checkpoints are to take. None while the disk has no space for one:
-    /// only a purge helps then.
+    /// Bytes of changes that await a checkpoint. Zero while the disk has no space for one, because only a purge helps
+    /// then.
     pub fn bytes_ahead(&self) -> usize {
         if self.storing == Storing::Deferred { 0 } else { self.overlay.bytes() }
     }
@@ -106,29 +107,29 @@ impl Partition {
             Some(_) => (limits.leaders_at, mutants::active("leader-outruns-its-tables")),
             None => (limits.followers_at, mutants::active("follower-outruns-its-tables")),
         };
-        // Or its log would outrun its rows, in memory.
+        // Otherwise unapplied entries would accumulate in memory.
         let has_more_to_apply = self.leader.is_none() && !self.committing.is_empty();
         has_more_to_apply || (self.change_share.is_beyond(times, self.bytes_ahead()) && !outruns)
     }
 
-    /// When to look again at what waits.
+    /// When to recheck the queued events.
     pub(in crate::partition) fn takes_waiting_at(&self, now: Timestamp) -> Option<Timestamp> {
         let at = || if self.is_too_far_ahead() { now.plus(LOOK_EVERY) } else { Timestamp::ZERO };
         (!self.waiting.events.is_empty()).then(at)
     }
 
-    /// When to look again, if timers and follow-ups have to wait for the tables.
+    /// When to recheck, if timers and follow-ups are throttled.
     pub(in crate::partition) fn chores_wait_until(&self, now: Timestamp) -> Option<Timestamp> {
         let is_beyond = self.change_share.is_beyond(self.tuning.backpressure.chores_at, self.bytes_ahead());
         (is_beyond && !mutants::active("timers-outrun-the-tables")).then(|| now.plus(LOOK_EVERY))
     }
 
-    /// Whether an event may wait for the tables: commands at a leader, entries at a follower.
+    /// Whether an event can be throttled: commands on a leader, entries on a follower.
     fn can_wait(&self, event: &Event) -> bool {
         event.can_wait() && matches!(event, Event::Asked { .. }) == self.leader.is_some()
     }
 
-    /// Takes an event now, later or never.
+    /// Handles, queues or refuses an event.
     pub(in crate::partition) fn in_its_turn(
         &mut self,
         event: Event,
@@ -169,7 +170,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Entries are sent again by themselves.
+    /// Refuses an event. Raft resends dropped entries automatically.
     fn turn_away(&mut self, event: &Event, now: Timestamp, outputs: &mut Outputs) {
         if let Event::Asked { ticket, .. } = event {
             self.put_off(&[*ticket], &Unavailable::Overloaded, now, outputs);

@@ -14,14 +14,14 @@ use crate::partition::core::{Halt, Partition};
 use crate::partition::machine::Machine;
 use crate::partition::mutants;
 
-/// Entries that the log says are committed, and that no round has had time for.
+/// Committed entries that no round has processed yet.
 #[derive(Debug, Default)]
 pub(in crate::partition) struct Committing {
     entries: VecDeque<CommittedEntry>,
-    /// Changed by those that this round has taken.
+    /// Rows changed by the entries processed in this round.
     rows: usize,
-    /// Rows that a leader has proposed in this round, and in the one before. Its portion is larger by the latter, or
-    /// answers would fall further behind with each round of a cascade.
+    /// Rows that a leader proposed in this round and the previous one. The latter extends its portion, or replies would
+    /// fall further behind with each round of a cascade.
     proposed: usize,
     proposed_before: usize,
 }
@@ -61,16 +61,16 @@ impl Committing {
 }
 
 impl Partition {
-    /// Goes on with committed entries, as far as this round may.
+    /// Processes committed entries up to this round's limit.
     pub(in crate::partition) fn commit_portion(&mut self) -> Result<(), Halt> {
         self.commit_until(match self.machine {
-            // A node that starts opens and removes replicas by what its own catalog says.
+            // At startup a node opens and removes replicas according to its local catalog.
             Machine::Catalog => usize::MAX,
             Machine::Partition { .. } => self.tuning.portion_rows + self.committing.proposed_before,
         })
     }
 
-    /// The same, until the round has had so many rows.
+    /// Processes committed entries until the round has reached `rows` rows.
     pub(in crate::partition) fn commit_until(&mut self, rows: usize) -> Result<(), Halt> {
         while self.committing.rows < rows
             && let Some(CommittedEntry { id, data, .. }) = self.committing.entries.pop_front()
@@ -92,7 +92,7 @@ impl Partition {
         Ok(())
     }
 
-    /// A follower's apply, and a new leader's of the tail it inherited. Effects are dropped.
+    /// Applies an entry on a follower, or an inherited entry on a new leader. Effects are dropped.
     fn apply_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {
         if !data.is_empty() && self.keeps_rows() {
             let entry =

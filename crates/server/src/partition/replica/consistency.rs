@@ -19,7 +19,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The digest of its rows, entries that are only proposed included.
+    /// The state digest, including uncommitted entries.
     pub fn digest(&mut self) -> Result<u64, Halt> {
         let machine = self.machine;
         self.overlay.digest().map_or_else(|| self.see(|rows| machine.digest(rows)), Ok)

@@ -36,7 +36,7 @@ struct Replica {
     log: MemoryLog,
     events: VecDeque<Event>,
     halted: Option<String>,
-    /// The last output that the disk has not been given yet.
+    /// The last deferred output.
     riding: Option<u64>,
     /// Time that has passed.
     later: Duration,
@@ -59,7 +59,7 @@ impl Replica {
         Self::with(replica, MemoryLog::default())
     }
 
-    /// As after a kill that came before the first checkpoint.
+    /// Starts from the log alone, as after a crash before the first checkpoint.
     fn with(replica: u64, log: MemoryLog) -> Self {
         let disk: Arc<dyn platform::Disk> = Arc::new(SimDisk::new(replica));
         disk.create_dir_all(Path::new("/data")).unwrap();
@@ -165,7 +165,7 @@ fn leader(replicas: &[Replica]) -> Option<usize> {
     })
 }
 
-/// Starts instances one after the other until all that have not halted have applied so many entries.
+/// Starts instances one by one until every running replica has applied `entries` entries.
 fn grow(replicas: &mut [Replica], entries: u64) {
     for instance in 0.. {
         let behind =
@@ -198,14 +198,14 @@ fn spoil(replicas: &mut [Replica], which: usize) {
 }
 
 #[test]
-fn replicas_that_hold_the_same_go_on() {
+fn identical_replicas_keep_running() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5 * COMPARED_EVERY);
     assert!(replicas.iter().all(|replica| replica.halted.is_none()));
 }
 
 #[test]
-fn a_replica_whose_rows_differ_halts_and_the_others_go_on() {
+fn a_diverged_replica_halts_and_the_others_keep_running() {
     for leads in [true, false] {
         let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
         grow(&mut replicas, 5);
@@ -221,7 +221,7 @@ fn a_replica_whose_rows_differ_halts_and_the_others_go_on() {
 }
 
 #[test]
-fn replicas_that_all_differ_go_on_and_say_so() {
+fn replicas_that_all_differ_keep_running_and_report_a_mismatch() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     spoil(&mut replicas, 0);
@@ -231,8 +231,8 @@ fn replicas_that_all_differ_go_on_and_say_so() {
 }
 
 #[test]
-fn a_copy_replaces_a_replica_only_if_it_has_what_that_one_has() {
-    // The same epochs and indexes in both clusters; an hour later they are other commands.
+fn a_snapshot_replaces_a_replica_only_if_it_contains_its_commands() {
+    // Both clusters have the same terms and indexes. An hour's offset makes the commands differ.
     for (later, forks) in [(Duration::ZERO, false), (Duration::from_hours(1), true)] {
         let [mut ours, mut theirs] =
             [Duration::ZERO, later].map(|later| [1, 2, 3].map(|it| Replica { later, ..Replica::open(it) }));
@@ -252,7 +252,7 @@ fn a_copy_replaces_a_replica_only_if_it_has_what_that_one_has() {
 }
 
 #[test]
-fn a_fork_stands_until_a_leader_has_what_this_replica_has() {
+fn a_fork_persists_until_a_leader_has_the_replicas_commands() {
     let [mut ours, mut theirs] = [Duration::ZERO, Duration::from_hours(1)]
         .map(|later| [1, 2, 3].map(|it| Replica { later, ..Replica::open(it) }));
     grow(&mut ours, 5);
@@ -267,7 +267,7 @@ fn a_fork_stands_until_a_leader_has_what_this_replica_has() {
 }
 
 #[test]
-fn what_nobody_waits_for_is_durable_in_the_end() {
+fn deferred_records_eventually_become_durable() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     until(&mut replicas, |replicas| replicas.iter().all(|replica| replica.riding.is_some()));
@@ -275,7 +275,7 @@ fn what_nobody_waits_for_is_durable_in_the_end() {
 }
 
 #[test]
-fn one_that_hears_from_its_own_log_that_it_is_the_last_voter_elects_itself() {
+fn a_replica_whose_log_makes_it_the_last_voter_elects_itself() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     let wanted = MembersWanted { replicas: [ReplicaId(1)].into(), ..MembersWanted::default() };
@@ -286,7 +286,7 @@ fn one_that_hears_from_its_own_log_that_it_is_the_last_voter_elects_itself() {
 }
 
 #[test]
-fn a_leader_whose_heir_does_not_answer_still_does_what_is_due() {
+fn due_work_runs_after_a_transfer_to_an_unresponsive_replica() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     let (before, heir) = (leader(&replicas).unwrap(), (leader(&replicas).unwrap() + 1) % 3);
@@ -305,7 +305,7 @@ fn a_leader_whose_heir_does_not_answer_still_does_what_is_due() {
 }
 
 #[test]
-fn a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over() {
+fn a_departing_leader_tries_another_target_when_one_declines() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     let before = leader(&replicas).unwrap();
@@ -318,17 +318,14 @@ fn a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over() {
 
 #[cfg(debug_assertions)]
 #[test]
-fn the_seeded_bugs_of_hand_overs_and_forks_are_found() {
+fn seeded_leadership_transfer_and_fork_bugs_are_detected() {
     let finds = |mutant, test: fn()| {
         crate::partition::mutants::set(Some(mutant));
         let found = std::panic::catch_unwind(test).is_err();
         crate::partition::mutants::set(None);
         found
     };
-    assert!(finds("forked-replica-replaced", a_copy_replaces_a_replica_only_if_it_has_what_that_one_has));
-    assert!(finds("refused-work-forgotten", a_leader_whose_heir_does_not_answer_still_does_what_is_due));
-    assert!(finds(
-        "same-heir-asked-for-ever",
-        a_leader_that_is_to_go_asks_another_when_one_declines_to_take_over
-    ));
+    assert!(finds("forked-replica-replaced", a_snapshot_replaces_a_replica_only_if_it_contains_its_commands));
+    assert!(finds("refused-work-forgotten", due_work_runs_after_a_transfer_to_an_unresponsive_replica));
+    assert!(finds("same-heir-asked-for-ever", a_departing_leader_tries_another_target_when_one_declines));
 }

@@ -21,30 +21,30 @@ const ASK_EVERY: Duration = Duration::from_secs(3);
 /// after the next request is ignored.
 const ASK_DOZING_EVERY: Duration = Duration::from_secs(5);
 
-/// Numbers of these reads are not those of queries, which count from 1.
+/// Separates these read ids from those of queries, which count from 1.
 const OWN_READS: u64 = 1 << 63;
 
 /// The position of the rows that a read saw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AsOf {
-    /// Whose they are.
+    /// The partition that was read.
     pub partition: PartitionId,
-    /// The last entry in them.
+    /// The last applied entry.
     pub entry: LogId,
     /// When its leader wrote it.
     pub written_at: Timestamp,
-    /// Since when they can lack something.
+    /// When the rows were last known to be current.
     pub whole: Whole,
 }
 
-/// Until when the rows have all that was committed.
+/// The latest time at which the rows are known to have contained every committed entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Whole {
-    /// When the query came, at least: this replica leads.
+    /// At least until the query arrived, because this replica is the leader.
     Now,
-    /// Then, by the clock of this process that never jumps.
+    /// At this monotonic time.
     At(Duration),
-    /// No leader has said so since this process began.
+    /// No leader has confirmed it since this process started.
     Unknown,
 }
 
@@ -52,15 +52,15 @@ pub enum Whole {
 #[derive(Debug, Default)]
 pub(in crate::partition) struct Freshness {
     asked_at: Option<Duration>,
-    /// What the leader is being asked, and since when.
+    /// The id and time of the pending request to the leader.
     asked: Option<(u64, Duration)>,
-    /// What it has said: nothing committed then is beyond this index.
+    /// The commit index that the leader returned, and the time of the request.
     told: Option<(u64, Duration)>,
     whole_at: Option<Duration>,
 }
 
 impl Freshness {
-    /// The number of a read, if it is time for one. `now` makes it one that no process before had.
+    /// The next read id, if a read is due. `now` makes it unique across restarts.
     fn next_read(&mut self, every: Duration, at: Duration, now: Timestamp) -> Option<u64> {
         let is_due = self.asked_at.is_none_or(|last| last + every <= at);
         if !is_due || self.told.is_some() {
@@ -72,7 +72,7 @@ impl Freshness {
         Some(read)
     }
 
-    /// A leader has answered; `false`: something else was asked.
+    /// Records a leader's reply. `false` if the read id belongs to a query instead.
     pub(in crate::partition) fn told(&mut self, read: u64, index: u64) -> bool {
         if let Some((_, at)) = self.asked.take_if(|(asked, _)| *asked == read) {
             self.told = Some((index, at));
@@ -80,7 +80,7 @@ impl Freshness {
         read >= OWN_READS
     }
 
-    /// Rows are here up to an index.
+    /// Records that the rows have reached `index`.
     fn come_to(&mut self, index: u64) {
         let early = mutants::active("rows-called-whole-before-they-are");
         if let Some((_, at)) = self.told.take_if(|(upto, _)| *upto <= index || early) {
@@ -90,21 +90,21 @@ impl Freshness {
 }
 
 impl Partition {
-    /// A tick of the groups' clock came, `at` this time of the process.
+    /// Requests the leader's commit index if that is due. `at` is the tick's monotonic time.
     pub(in crate::partition) fn ask_how_far(&mut self, at: Duration, now: Timestamp) -> Result<(), Halt> {
         self.freshness.come_to(self.committed.index);
         let every = if self.group.dozes() { ASK_DOZING_EVERY } else { ASK_EVERY };
         let Some(id) = self.freshness.next_read(every, at, now) else { return Ok(()) };
         match self.group.step(Input::AskHowFar { id }) {
             Ok(()) => {}
-            // There is no leader to ask: again with the next tick.
+            // There is no leader; retry on the next tick.
             Err(replication::Error::Refused(_)) => self.freshness.asked_at = None,
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    /// How far the rows are that a query sees now.
+    /// The position and freshness of the rows that a query reads now.
     pub fn as_of(&mut self) -> Result<AsOf, Halt> {
         self.freshness.come_to(self.committed.index);
         let meta = self.load_meta()?;
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_as_old_as_the_question_and_only_once_they_have_come_so_far() {
+    fn rows_are_current_as_of_the_request_once_its_index_is_applied() {
         let mut freshness = Freshness::default();
         let read = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
         assert_eq!(freshness.next_read(ASK_EVERY, ASK_EVERY / 2, now(1)), None, "it was just asked");
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_an_earlier_question_or_process_says_nothing() {
+    fn a_reply_to_an_earlier_request_or_process_is_ignored() {
         let mut freshness = Freshness::default();
         let lost = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
         let read = freshness.next_read(ASK_EVERY, LATER, now(10)).expect("the answer is lost");

@@ -22,7 +22,7 @@ pub struct ReplicaHandle {
     pub hub: HubId,
     /// The partition.
     pub partition: PartitionId,
-    /// The group, and which replica of it is here.
+    /// The group and the local replica's id.
     pub key: GroupKey,
     /// The replica's table file.
     pub path: PathBuf,
@@ -44,7 +44,7 @@ pub struct ReplicaHandle {
     forked: AtomicBool,
     /// The desired membership that the replica last received.
     wanted: Mutex<MembersWanted>,
-    /// The open file of its rows.
+    /// The open table file.
     tables: Mutex<Weak<Tables>>,
     /// Whether the scrubber found corruption in the table file.
     rot: AtomicBool,
@@ -174,7 +174,7 @@ impl ReplicaHandle {
         self.scrubbed(false);
     }
 
-    /// Its rows, while it runs.
+    /// The replica's tables, while it runs.
     pub fn tables(&self) -> Option<Arc<Tables>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_given_up_leaves_no_file_and_none_is_begun_for_a_replica_that_has_halted() {
+    fn an_aborted_snapshot_leaves_no_file_and_a_halted_replica_accepts_none() {
         let seat = seat();
         assert!(seat.begin_bringing());
         drop(
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_was_made_anew_on_its_node_is_the_one_that_is_there() {
+    fn a_rebuilt_replica_supersedes_the_old_one_on_its_node() {
         let seat = seat();
         [(5, 2), (6, 3), (7, 2)].into_iter().for_each(|(replica, node)| seat.learn(replica, NodeId(node)));
         assert_eq!([2, 3, 4].map(|node| seat.replica_on(NodeId(node))), [Some(7), Some(6), None]);

@@ -25,7 +25,7 @@ use crate::partition::machine::Machine;
 use crate::partition::messages::{Event, Outputs, Perform, QueryResult, Request, Settled, Unavailable};
 use crate::partition::mutants;
 
-/// Fifteen seconds in a server: less than a node waits before it asks for a hand-over again.
+/// Fifteen seconds in production, which is less than a node waits before retrying a leadership transfer.
 pub const ASIDE_TICKS: u32 = 150;
 
 impl Partition {
@@ -102,7 +102,7 @@ impl Partition {
         self.tuning.serving.lasts() && !self.gives_way()
     }
 
-    /// Whether others should lead, because this node's disk takes nothing more or it has stepped aside.
+    /// Whether another replica should lead, because the disk is full, the node has stalled or it has stepped aside.
     pub(in crate::partition) fn gives_way(&self) -> bool {
         let is_full = self.room == LogSpace::None && !mutants::active("full-disk-keeps-the-lead");
         let is_stalled = self.is_stalled && !mutants::active("stalled-node-keeps-the-lead");
@@ -174,7 +174,7 @@ impl Partition {
             self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)?;
         }
         let tells_of_lease = matches!(self.machine, Machine::Partition { id: PartitionId(0), .. });
-        // No move ends before this log has its epoch. Of a later epoch only the catalog knows how it stands.
+        // No move completes before this log has its epoch. Only the catalog knows the status of a later epoch.
         let has_moved = self.leads().is_some_and(|epoch| epoch.lease.0 > 1);
         if !tells_of_lease || has_moved || standing.lease.is_some() {
             return Ok(());
@@ -199,7 +199,7 @@ impl Partition {
         self.forget_sums();
     }
 
-    /// Whether a work item may leave now: an activity has effects outside, and a turn has none.
+    /// Whether a work item may be dispatched now. An activity has external effects, and a turn has none.
     pub fn may_hand_out(&self, work: &Work) -> bool {
         !matches!(work, Work::Activity { .. }) || self.tuning.serving.lasts()
     }

@@ -23,16 +23,16 @@ use crate::partition::leader::Leader;
 use crate::partition::messages::Event;
 use crate::partition::mutants;
 
-/// For so long a voter that has not taken over is not asked again: nothing is accepted while one is awaited. Ten
-/// seconds in a server.
+/// Cooldown for the target of a failed leadership transfer, because each attempt blocks proposals. Ten seconds in
+/// production.
 const HEIR_RESTS_TICKS: u32 = 100;
 
-/// Who should take part in a group.
+/// A group's desired membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MembersWanted {
-    /// Voters all of them.
+    /// The desired voters.
     pub replicas: BTreeSet<ReplicaId>,
-    /// On whose nodes some of those are to be, though they are none of them; with who is to be there.
+    /// Old members that occupy the node of a desired one, each mapped to the replica that it blocks.
     pub in_the_way: BTreeMap<ReplicaId, ReplicaId>,
     /// Whether the group has other members, none of whose nodes is reachable.
     pub are_unheard: bool,
@@ -59,27 +59,27 @@ impl MembersWanted {
     }
 }
 
-/// How often the clock of a replica's group ticks.
+/// The Raft tick rate of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pace {
     /// No ticks: the group has no other current or desired member.
     None,
     /// The group is idle.
     Slow,
-    /// Others take part.
+    /// The normal rate of a replicated group.
     Usual,
 }
 
-/// What brings the members closer to those that are wanted.
+/// One step towards the desired membership.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// All of these at once.
+    /// Apply these changes together.
     Change(Vec<MemberChange>),
     /// Transfer leadership to a member that stays.
     HandOver(ReplicaId),
 }
 
-/// What a leader knows when it looks for the next step.
+/// The leader's input for choosing the next step.
 #[derive(Debug)]
 struct LeaderView<'a> {
     members: &'a Membership,
@@ -87,12 +87,12 @@ struct LeaderView<'a> {
     own: ReplicaId,
     /// The unresponsive members.
     silent: BTreeSet<ReplicaId>,
-    /// They lack little of the log, and were not asked in vain to lead.
+    /// Members that are nearly caught up and have no recent failed leadership transfer.
     ready: BTreeSet<ReplicaId>,
 }
 
 impl Partition {
-    /// Who should take part from now on.
+    /// Sets the desired membership.
     pub(in crate::partition) fn on_wanted(&mut self, wanted: MembersWanted) {
         self.wanted_members = (!wanted.replicas.is_empty()).then_some(wanted);
     }
@@ -113,14 +113,14 @@ impl Partition {
         self.take_first(heirs.into_iter().map(Step::HandOver))
     }
 
-    /// A damaged replica declines, and one whose disk takes nothing never has the whole log.
+    /// A corrupt replica declines a transfer, and one whose disk accepts no writes never catches up.
     fn was_asked_in_vain(&self, heir: ReplicaId) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.heirs_asked.contains_key(&heir))
             && self.group.heir() != Some(heir)
             && !mutants::active("same-heir-asked-for-ever")
     }
 
-    /// A tick has passed.
+    /// Advances the cooldowns of transfer targets.
     pub(in crate::partition) fn tick_heirs(&mut self) {
         if let Some(Leader { heirs_asked, .. }) = &mut self.leader {
             heirs_asked.values_mut().for_each(|ticks| *ticks += 1);
@@ -128,7 +128,7 @@ impl Partition {
         }
     }
 
-    /// How fast time has to pass for this replica.
+    /// The tick rate that this replica needs.
     pub fn pace(&self) -> Pace {
         let members = self.group.members();
         let is_wanted = self.wanted_members.as_ref().is_none_or(|wanted| wanted.replicas == members.voters);
@@ -137,8 +137,8 @@ impl Partition {
         if !is_wanted || (is_asked && !self.group.is_lone_voter()) {
             Pace::Usual
         } else if self.group.is_lone_voter() {
-            // It may have become the last voter while it followed; or its node's lease has lapsed, and nobody need have
-            // noticed that when it is renewed.
+            // It may have become the last voter as a follower. Or its node lease has expired, and the renewal may come
+            // without an event.
             if self.leader.is_some() { Pace::None } else { Pace::Usual }
         } else if self.group.dozes() {
             Pace::Slow
@@ -154,13 +154,13 @@ impl Partition {
         }
     }
 
-    /// Whether the next step may be possible after this. Ticks alone would do, and each step would wait for one.
+    /// Whether this event may enable the next step, which would otherwise wait for a tick.
     pub(in crate::partition) fn brings_members_on(&self, event: &Event) -> bool {
         matches!(event, Event::Ticked(_) | Event::Wanted(_) | Event::Stored { .. })
             || matches!(event, Event::Received { from, .. } if self.group.members().learners.contains(&ReplicaId(*from)))
     }
 
-    /// The next step towards the members that are wanted. What is refused is tried again later.
+    /// Takes the next step towards the desired membership. A refused step is retried later.
     pub(in crate::partition) fn seek_members(&mut self) -> Result<(), Halt> {
         let Some(wanted) = self.wanted_members.as_ref().filter(|_| self.leader.is_some()) else {
             return Ok(());
@@ -200,7 +200,7 @@ impl Partition {
 }
 
 impl LeaderView<'_> {
-    /// What to try, the best first.
+    /// Candidate steps, best first.
     fn steps(&self) -> Vec<Step> {
         // The leader completes a joint change in progress.
         if self.members.is_joint() {
@@ -216,17 +216,17 @@ impl LeaderView<'_> {
         self.without_the_silent().into_iter().chain(usual).collect()
     }
 
-    /// Who is to vote and does not.
+    /// Desired voters that do not vote yet.
     fn coming(&self) -> impl Iterator<Item = ReplicaId> {
         self.wanted.replicas.difference(&self.members.voters).copied()
     }
 
-    /// Who votes and is not to.
+    /// Voters that are to be removed.
     fn leaving(&self) -> impl Iterator<Item = ReplicaId> {
         self.members.voters.difference(&self.wanted.replicas).copied()
     }
 
-    /// Members, each with who is to be on its node.
+    /// Blocking members, each with the replica that needs its node.
     fn in_the_way(&self) -> impl Iterator<Item = (ReplicaId, ReplicaId)> {
         let all = self.wanted.in_the_way.iter().map(|(old, new)| (*old, *new));
         all.filter(|(old, _)| self.members.contains(*old))
@@ -245,10 +245,9 @@ impl LeaderView<'_> {
         stay.filter(|heir| self.can_lead(heir)).map(Step::HandOver).collect()
     }
 
-    /// To be rid of an unresponsive voter that is to go, without waiting for all who come: a new
-    /// witness begins only where every voter with rows has the log, so it waits for that one. The
-    /// first learner with rows that is ready takes its place. If none is to be had, it goes before
-    /// the witness votes.
+    /// Removes an unresponsive outgoing voter without waiting for all new members. A new witness starts only at an
+    /// index that every full voter has, so it would wait for that voter. The first ready learner with rows replaces the
+    /// voter. If there is no such candidate, the voter is removed before the witness is promoted.
     fn without_the_silent(&self) -> Vec<Step> {
         let old = self.leaving().find(|old| !old.is_witness() && self.silent.contains(old));
         let Some(old) = old.filter(|_| !mutants::active("silent-voter-waits-for-all")) else {
@@ -262,7 +261,7 @@ impl LeaderView<'_> {
         with_rows.into_iter().filter(is_there).map(|new| exchange(old, new)).collect()
     }
 
-    /// Where a member is in the way of another.
+    /// The steps to take when `member` blocks another replica.
     fn around(&self, member: ReplicaId) -> Vec<Step> {
         let further = |new| match self.members.contains(new) {
             true => Step::Change(vec![MemberChange::Voter(new)]),
@@ -271,13 +270,13 @@ impl LeaderView<'_> {
         if self.members.voters.contains(&member) && self.unhindered().next().is_some() {
             self.unhindered().map(further).collect()
         } else if member == self.own {
-            // Also to one that is to go later: those that stay may be no voters yet.
+            // Outgoing voters are targets too, because the remaining members may not vote yet.
             let mut steps = self.hand_overs();
             steps.extend(self.leaving().filter(|other| self.can_lead(other)).map(Step::HandOver));
             steps
         } else {
-            // Where the group cannot spare it, its node may have made room all the same. Or a voter
-            // that is unresponsive and to go anyway is the reason.
+            // If the removal is refused, its node may have freed the place anyway. Or the cause is an unresponsive
+            // outgoing voter.
             let silent = self.leaving().filter(|old| *old != member && self.silent.contains(old));
             std::iter::once(removal(member))
                 .chain(self.coming().map(further))
@@ -317,8 +316,8 @@ fn exchange(old: ReplicaId, new: ReplicaId) -> Step {
     Step::Change(vec![MemberChange::Voter(new), MemberChange::Remove(old)])
 }
 
-/// All of them at once; or, where some are not ready, each of those that leaves an odd number of
-/// voters: an even one survives no more losses than one less.
+/// Promotes all learners at once or, if some are not ready, any one that makes the number of voters odd. An even number
+/// tolerates no more failures than one voter fewer.
 fn promotions(learners: &[ReplicaId], voters: usize) -> Vec<Step> {
     let all = learners.iter().copied().map(MemberChange::Voter).collect();
     let single = voters.is_multiple_of(2) && learners.len() > 1;
@@ -385,13 +384,13 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_in_the_way_goes_when_all_vote_whom_it_does_not_hinder() {
+    fn a_blocking_voter_is_removed_after_unblocked_members_are_promoted() {
         let voters = voters_on_the_way(&[1, 4, 5], &[(3, 5)]);
         assert_eq!(voters, [&[1, 2, 3, 4][..], &[1, 2, 4], &[1, 4, 5]]);
     }
 
     #[test]
-    fn of_two_that_are_in_the_way_one_is_replaced_before_the_other_goes() {
+    fn two_blocking_voters_are_replaced_one_at_a_time() {
         let voters = voters_on_the_way(&[1, 4, 5], &[(2, 4), (3, 5)]);
         assert_eq!(voters, [&[1, 3][..], &[1, 3, 4], &[1, 4], &[1, 4, 5]]);
     }
@@ -406,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_goes_before_those_who_come_vote() {
+    fn no_member_is_removed_before_new_ones_are_promoted() {
         use MemberChange::{Learner, Remove, Voter};
         assert_eq!(step(&[1, 2, 3], &[], &[1, 2, 4]), change(&[Learner(ReplicaId(4))]));
         assert_eq!(step(&[1, 2, 3], &[4], &[1, 2, 4]), change(&[Voter(ReplicaId(4)), Remove(ReplicaId(3))]));
@@ -414,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_voter_does_not_wait_for_a_witness_that_waits_for_it() {
+    fn removing_an_unresponsive_voter_does_not_deadlock_with_a_new_witness() {
         use MemberChange::{Remove, Voter};
         const OLD: u64 = ReplicaId::WITNESSES_FROM + 3;
         const NEW: u64 = ReplicaId::WITNESSES_FROM + 5;
@@ -430,12 +429,12 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_should_go_hands_over_first() {
+    fn an_outgoing_leader_transfers_leadership_first() {
         assert_eq!(step(&[1, 2, 3], &[], &[2, 3]), hand_overs(&[2, 3]));
     }
 
     #[test]
-    fn a_leader_is_replaced_by_way_of_four_voters_only_where_no_other_can_lead() {
+    fn a_leader_is_replaced_through_four_voters_only_if_no_other_can_lead() {
         let (members, wanted) = (members(&[1, 2, 3], &[4]), only(&[2, 3, 4]));
         let steps = |ready| LeaderView { ready: set(ready), ..sight(&members, &wanted) }.steps();
         assert_eq!(steps(&[2, 3]), [], "the fourth gets its rows first");
@@ -444,13 +443,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_under_way_is_left_alone() {
+    fn a_change_in_progress_is_not_interrupted() {
         let joint = Membership { outgoing: set(&[1]), ..members(&[1, 2], &[]) };
         assert_eq!(sight(&joint, &only(&[1])).steps(), []);
     }
 
     #[test]
-    fn who_is_in_the_way_of_another_goes_before_that_one_votes() {
+    fn a_blocking_member_is_removed_before_the_blocked_one_is_promoted() {
         let replicas =
             [(2, 2), (3, 3), (5, 1)].map(|(replica, node)| ReplicaView { replica, node: NodeId(node) });
         let placement = PlacementView {
@@ -482,13 +481,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_in_the_way_hands_over_also_where_no_voter_stays() {
+    fn a_blocking_leader_transfers_leadership_even_if_no_voter_remains() {
         let wanted = MembersWanted { in_the_way: [(ReplicaId(1), ReplicaId(3))].into(), ..only(&[3]) };
         assert_eq!(sight(&members(&[1, 2], &[]), &wanted).steps(), hand_overs(&[2]));
     }
 
     #[test]
-    fn a_silent_voter_goes_first_where_the_one_in_the_way_cannot_be_spared_beside_it() {
+    fn an_unresponsive_voter_is_removed_first_if_the_blocking_one_cannot_be() {
         let wanted = MembersWanted { in_the_way: [(ReplicaId(3), ReplicaId(4))].into(), ..only(&[4]) };
         let steps = LeaderView { silent: set(&[2]), ..sight(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
         assert_eq!(
@@ -498,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_that_are_ready_do_not_wait_for_others_where_the_number_gets_odd() {
+    fn ready_learners_are_promoted_early_if_the_voter_count_becomes_odd() {
         use MemberChange::Voter;
         let both = vec![Voter(ReplicaId(3)), Voter(ReplicaId(4))];
         let ways = [both.clone(), vec![Voter(ReplicaId(3))], vec![Voter(ReplicaId(4))]];

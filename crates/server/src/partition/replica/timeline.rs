@@ -1,4 +1,4 @@
-//! The epochs of committed commands, retained after log compaction to detect forks.
+//! The terms of committed commands, retained after log compaction to detect forks.
 //!
 //! Raft assumes that the leader has everything a follower has committed. That fails if most nodes
 //! were restored from older copies, and the follower may then hold the only current data. A
@@ -11,27 +11,27 @@ use prost::Message;
 
 use crate::partition::core::{LogSpace, Partition};
 
-/// Epochs with commands that are kept. Of a replica that has missed more nothing is known.
+/// Maximum retained terms with commands. A replica that has missed more cannot be checked.
 const SPANS_MAX: usize = 32;
 
-/// Invariant: in order, and every committed command from the first span's on is within the span of its epoch.
+/// Invariant: spans are ordered, and each committed command from the first span on is within its term's span.
 #[derive(Clone, PartialEq, Message)]
 pub(in crate::partition) struct Timeline {
     #[prost(message, repeated, tag = "1")]
     spans: Vec<Span>,
 }
 
-/// Commands of one epoch. The oldest span may begin in the middle of it.
+/// The commands of one term. The oldest span may start mid-term.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Span {
     #[prost(uint64, tag = "1")]
     term: u64,
-    /// Indexes of the first and the last.
+    /// Indexes of the first and last command.
     #[prost(uint64, tag = "2")]
     first: u64,
     #[prost(uint64, tag = "3")]
     last: u64,
-    /// Of the first, which has its time in it: nodes that were put back elect the same epoch once more.
+    /// Digest of the first command, which includes its time. Nodes restored from older copies reuse terms.
     #[prost(fixed64, tag = "4")]
     digest: u64,
 }
@@ -43,8 +43,8 @@ impl Partition {
         storage::Applied { index, term, meta: self.timeline.encoded() }
     }
 
-    /// Whether this replica has commands that a leader at that position has lost. Once found, that stands until a
-    /// leader has them: those that lack them forget in the end where they parted.
+    /// Whether this replica has commands that a leader at that position has lost. The result persists until a leader
+    /// has them, because the other timelines eventually drop the fork point.
     pub(in crate::partition) fn compare(&mut self, leaders: &storage::Applied) -> bool {
         let mut own = self.timeline.clone();
         for entry in self.committing.entries() {
@@ -56,9 +56,9 @@ impl Partition {
         is_forked
     }
 
-    /// Whether nothing is lost with this replica, given its leader's position.
+    /// Whether this replica can be removed without data loss, given its leader's position.
     pub fn is_spare(&mut self, leaders: &storage::Applied) -> bool {
-        // After a start its log tells what is committed only behind a sync. Where none will come, what is known has to do.
+        // After a restart the log yields committed entries only after a sync. If none will happen, use what is known.
         let known = self.committing.entries().last().map_or(self.committed.index, |entry| entry.id.index);
         let is_judged = known >= self.group.commit() || self.halted.is_some() || self.room == LogSpace::None;
         !self.compare(leaders) && !self.group.is_forked() && is_judged
@@ -69,19 +69,19 @@ impl Partition {
         self.has_what_leaders_lack() || self.group.is_forked()
     }
 
-    /// Whether it has forked, or its rows differ from another's with no majority to say which are right.
+    /// Whether it has forked, or has a state mismatch that no quorum can resolve.
     pub fn is_disputed(&self) -> bool {
         self.has_what_leaders_lack() || self.group.is_disputed()
     }
 
-    /// A leader that commits more here has all that came before.
+    /// A leader that advances the local commit index has all earlier entries.
     fn has_what_leaders_lack(&self) -> bool {
         self.forked_at.is_some_and(|commit| commit == self.group.commit())
     }
 }
 
 impl Timeline {
-    /// That of a checkpoint; empty where a version that keeps none has written it.
+    /// A checkpoint's timeline; empty if the version that wrote it stores none.
     pub(in crate::partition) fn of(stored: &storage::Applied) -> Self {
         Self::decode(&stored.meta[..]).unwrap_or_default()
     }
@@ -91,7 +91,7 @@ impl Timeline {
         self.encode_to_vec().into()
     }
 
-    /// The next entry is committed. One without a command is nothing that could be lost.
+    /// Records the next committed entry. Empty entries are skipped, since they hold no data to lose.
     pub(super) fn add(&mut self, LogId { term, index }: LogId, command: &[u8]) {
         if command.is_empty() {
             return;
@@ -107,7 +107,7 @@ impl Timeline {
         self.spans.push(Span { term, first: index, last: index, digest });
     }
 
-    /// Whether it is certain that a copy has other entries where these commands are. To be older is no fork.
+    /// Whether `copy` provably has different entries at these commands' indexes. Merely being older is not a fork.
     fn forks_from(&self, copy: &storage::Applied) -> bool {
         let theirs = Self::of(copy).spans;
         let is_known =
@@ -122,7 +122,7 @@ impl Timeline {
         })
     }
 
-    /// Whether a copy has a command of the same epoch where the last of these is.
+    /// Whether `copy` has a command of the same term at this timeline's last index.
     fn ends_within(&self, copy: &storage::Applied) -> bool {
         let theirs = Self::of(copy).spans;
         self.spans
@@ -141,8 +141,8 @@ impl Span {
 mod tests {
     use super::*;
 
-    /// The checkpoint of a log whose first entries were `unseen`. `|` is a new epoch's empty entry, `.` another empty one,
-    /// a letter a command.
+    /// The checkpoint of a log whose first entries were `unseen`. `|` is a new term's empty entry, `.` another empty
+    /// one, and a letter a command.
     fn stored(log: &str, unseen: u64) -> storage::Applied {
         let (mut timeline, mut id) = (Timeline::default(), LogId { term: 0, index: 0 });
         for entry in log.bytes() {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_stretches_of_one_log_fork() {
+    fn ranges_of_the_same_log_never_fork() {
         let log = "|ab.c||.d|efg.|";
         let ends = 0..=log.len();
         let all: Vec<_> =
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_lacks_commands_forks_however_it_went_on() {
+    fn a_log_that_lost_commands_is_a_fork_however_it_continued() {
         assert!(forks("|abcd", "|ab|xyz|w"), "put back to the middle of an epoch");
         assert!(forks("|ab|cd", "|ab|xyz"), "the same epoch was elected again");
         assert!(forks("|ab|cd", "|ab|.xyz"), "and began with a change of members");
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn of_terms_long_ago_nothing_is_known() {
+    fn forks_before_the_retained_terms_are_not_detected() {
         let after = |terms| format!("|a{}", "|x".repeat(terms));
         assert!(forks("|ab", &after(SPANS_MAX - 1)) && !forks("|ab", &after(SPANS_MAX)));
     }

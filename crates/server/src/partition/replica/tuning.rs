@@ -13,7 +13,7 @@ use crate::partition::payloads::Apart;
 use crate::partition::serving::Serving;
 use crate::transport::edition::Agreed;
 
-/// What a core may be tuned with; `sim` has tiny ones.
+/// A core's tuning parameters. `sim` uses tiny values.
 #[derive(Debug, Clone)]
 pub struct Tuning {
     /// For rows kept in memory.
@@ -22,11 +22,11 @@ pub struct Tuning {
     pub changes: Budget,
     /// For committed entries that are not archived yet; they are dropped when it is used up.
     pub unarchived: Budget,
-    /// What follows where checkpoints do not keep up with that.
+    /// Throttling for when checkpoints fall behind.
     pub backpressure: Backpressure,
     /// Rows of committed entries after which the rest waits for the next round: some milliseconds of work.
     pub portion_rows: usize,
-    /// Age of the oldest such change before a checkpoint is begun.
+    /// The age of the oldest unstored change that triggers a checkpoint.
     pub checkpoint_age: Duration,
     /// How long a record without a waiter may be deferred to share a commit.
     pub ride_along: Duration,
@@ -39,23 +39,23 @@ pub struct Tuning {
     /// How durable the cause of an activity must be before it may run. Nothing else is ever released
     /// before it is committed.
     pub activities: Durability,
-    /// Bytes of large payloads that go ahead of one delivery; those of one message always may.
+    /// Maximum bytes of large payloads sent ahead of one delivery. A single message's payloads may exceed it.
     pub provided_max: usize,
-    /// Which texts are large.
+    /// Thresholds for out-of-line payloads.
     pub apart: Apart,
-    /// Bytes of a work item: what the workers take in one message.
+    /// The largest work item that workers accept, in bytes.
     pub work_item_bytes: usize,
     /// After how many entries replicas compare their rows. All have to use the same number.
     pub compared_every: u64,
-    /// Whether each entry's changes are held against the engine's invariants, as a debug build always does.
+    /// Whether to check each entry's changes against the engine's invariants, as debug builds always do.
     pub is_checked: bool,
-    /// Whether the node may act for its partitions.
+    /// The node lease.
     pub serving: Serving,
     /// Whether this cluster owns the hub; `None` for the catalog.
     pub gate: Option<std::sync::Arc<crate::partition::link_gate::LinkGate>>,
-    /// What all nodes of the cluster know.
+    /// The cluster version.
     pub agreed: Agreed,
-    /// The feed of a partition that has never had one, from before its first request.
+    /// The initial feed configuration, applied before a partition's first request.
     pub feed: Option<engine::partition::feed::command::ConfigureFeed>,
 }
 

@@ -43,7 +43,7 @@ struct Inner {
 #[derive(Debug)]
 struct Manned {
     runner: Runner,
-    /// Until when its thread sleeps, by the monotonic clock, if nothing comes.
+    /// The monotonic time at which the runner thread wakes if no message arrives.
     sleeps_until: Option<Duration>,
 }
 
@@ -88,7 +88,7 @@ impl RunnerHandle {
         }
     }
 
-    /// The thread's part: runs until the runner is told to stop.
+    /// The runner thread's loop. Returns when the runner is stopped.
     pub fn run(&self, clock: &dyn Clock, calm: fn()) {
         loop {
             let mut runner = self.runner();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_little_mail_is_dealt_with_by_who_brings_it_when_he_has_brought_all() {
+    fn a_small_batch_runs_inline_on_the_sender_when_the_batch_ends() {
         let tray = tray();
         let mut gathering = BatchGuard::begin();
         let ((first, mut one), (second, mut two)) = (release(), release());
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn much_mail_and_that_of_a_busy_runner_is_left_to_the_thread() {
+    fn large_batches_and_those_for_a_busy_runner_are_left_to_the_thread() {
         let tray = tray();
         let mut gathering = BatchGuard::begin();
         let busy = tray.runner();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_hears_of_mail_that_nobody_has_seen_to_and_of_its_end() {
+    fn the_thread_is_woken_for_unprocessed_messages_and_on_stop() {
         let tray = tray();
         let thread = std::thread::spawn({
             let tray = tray.clone();

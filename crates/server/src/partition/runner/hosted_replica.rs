@@ -26,13 +26,13 @@ enum Rows {
 /// A partition's timer requirements.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Waits {
-    /// When it wants to be woken.
+    /// Its next wake-up time.
     pub(super) wake_at: Option<Timestamp>,
     /// The tick rate that it needs.
     pub(super) pace: Pace,
 }
 
-/// With how many others a partition is settled in one round.
+/// How many other partitions settle in the same round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Company {
     /// None, and nothing else waits for this thread: it may write its records itself.

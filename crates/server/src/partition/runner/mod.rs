@@ -31,25 +31,25 @@ const TICK: Duration = Duration::from_millis(100);
 /// The tick of idle groups. They detect a lost leader on a live node correspondingly later.
 const SLOW_TICK: Duration = Duration::from_secs(2);
 
-/// From so many partitions in a round on they are [`Company::Many`].
+/// The number of partitions in a round from which [`Company::Many`] applies.
 const MANY: usize = 16;
 
-/// Some partitions, and when they want to be woken.
+/// A set of replicas and their wake-up times.
 #[derive(Debug)]
 pub struct Runner {
-    /// Each apart: they are large, and a tree's nodes are half empty.
+    /// Boxed, because replicas are large and tree nodes are half empty.
     residents: BTreeMap<u64, Box<HostedReplica>>,
-    /// What each of them waits for. Apart, since it is gone through each time, and they are large.
+    /// Each replica's timer requirements. Separate from the large replicas, because every round scans them.
     waits: BTreeMap<u64, Waits>,
     clock: StampClock,
-    /// When the first partition wants to be woken.
+    /// The earliest wake-up time.
     wake_at: Option<Timestamp>,
-    /// When the next tick of the groups' clock is due, while any group needs it, and that of the slow clock.
+    /// When the next normal and slow Raft ticks are due, while any group needs them.
     tick_at: Option<Timestamp>,
     slow_tick_at: Option<Timestamp>,
     /// A reusable buffer for draining the mailbox.
     deliveries: Vec<Delivery>,
-    /// What earlier rounds had no time for.
+    /// Messages that earlier rounds had no time for.
     left_over: Slices<MailFlow, Delivery>,
     has_stopped: bool,
 }
@@ -70,12 +70,12 @@ impl Runner {
         }
     }
 
-    /// When there is something to do without any mail, by the monotonic clock.
+    /// The monotonic time at which work is due without a new message.
     pub(super) fn wakes_at(&self) -> Option<Duration> {
         self.next_at().map(|at| self.clock.monotonic_at(at))
     }
 
-    /// Whether that is now.
+    /// Whether work is due now.
     pub(super) fn is_due(&self) -> bool {
         self.next_at().is_some_and(|at| at <= self.clock.peek())
     }
@@ -90,7 +90,7 @@ impl Runner {
         self.has_stopped
     }
 
-    /// Deals with the mail, as far as there is time, and with what is due.
+    /// Processes one time slice of messages, and the work that is due.
     pub(super) fn work(&mut self, mail: &Mailbox<Delivery>) {
         // An inline commit leaves its notifications in the mailbox.
         if !self.has_stopped && self.round(mail) {
@@ -197,7 +197,7 @@ impl Runner {
         self.waits.iter().filter(move |(_, waits)| due(waits)).map(|(slot, _)| *slot)
     }
 
-    /// Gives one delivery to its partition; the slot, if it is to be settled.
+    /// Passes one message to its partition. Returns the slot if it needs settling.
     fn deliver(
         (residents, waits): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut BTreeMap<u64, Waits>),
         delivery: Delivery,

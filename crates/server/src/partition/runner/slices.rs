@@ -9,20 +9,20 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// What waits gets as much time as the runner has spent on other things meanwhile, within these bounds: enough for
-/// hundreds of usual commands to share a commit, and a quarter of the time between two heartbeats.
+/// Queued messages get as much time as the runner has spent on other work meanwhile, within these bounds: enough for
+/// hundreds of typical commands to share a commit, and a quarter of the heartbeat interval.
 const SLICE_MIN: Duration = Duration::from_millis(5);
 const SLICE_MAX: Duration = Duration::from_millis(50);
 
-/// Mail `M` that waits at one runner, in its order within each flow `F`. Times are those of the monotonic clock.
+/// One runner's queued messages `M`, ordered within each flow `F`. Times are monotonic.
 ///
-/// Invariant: a flow is in `waiting` exactly if it is in `next`, and then has mail.
+/// Invariant: a flow is in `waiting` exactly if it is in `next`, and is then non-empty.
 #[derive(Debug)]
 pub(super) struct Slices<F, M> {
     waiting: BTreeMap<F, VecDeque<M>>,
-    /// By the time that each has had.
+    /// Flows, ordered by the service time that they have received.
     next: BTreeSet<(Duration, F)>,
-    /// Where a new flow begins: level with the one that was served last.
+    /// A new flow's initial service time: that of the flow served last.
     had: Duration,
     /// When the last slice ended, if it left something over.
     paused_at: Option<Duration>,
@@ -39,7 +39,7 @@ impl<F: Ord + Copy, M> Slices<F, M> {
         self.waiting.is_empty()
     }
 
-    /// Serves all `mail` that is of no flow, and as much of the rest and of what waits as there is time for.
+    /// Serves all messages without a flow, and as many other new or queued ones as time allows.
     pub(super) fn round(
         &mut self,
         mail: impl Iterator<Item = M>,
@@ -77,7 +77,7 @@ impl<F: Ord + Copy, M> Slices<F, M> {
         {
             waiting.get_mut().pop_front().into_iter().for_each(&mut serve);
             let began = std::mem::replace(&mut at, now());
-            // The process may have stood still, and that is no flow's debt.
+            // Do not charge a process pause to a flow.
             let took = at.saturating_sub(began).min(SLICE_MAX);
             self.had = had;
             if waiting.get().is_empty() {
@@ -123,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn mail_for_which_there_is_time_keeps_its_order() {
+    fn messages_within_the_time_slice_keep_their_order() {
         let mail = [('b', 1_000), ('a', 1_000), ('b', 1_000), ('!', 1_000)];
         assert_eq!(Bench::default().round(&mail), mail);
     }
 
     #[test]
-    fn a_heartbeat_and_many_cheap_commands_pass_a_thousand_dear_ones() {
+    fn a_heartbeat_and_cheap_commands_overtake_a_thousand_expensive_ones() {
         let mail = [vec![('a', 3_000); 1_000], vec![('b', 20); 100], vec![('!', 0)]].concat();
         let served = Bench::default().round(&mail);
         let count = |flow| served.iter().filter(|mail| mail.0 == flow).count();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_anew_for_each_round_and_fills_it_starves_nobody() {
+    fn a_flow_that_reappears_and_fills_each_round_starves_no_other() {
         let mut bench = Bench::default();
         bench.round(&[('z', 1_000); 100]);
         let mut served = bench.round(&[('a', 6_000)]);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn all_mail_of_a_flow_is_served_once_and_in_order() {
+    fn a_flows_messages_are_served_once_and_in_order() {
         let (random, mut bench) = (SimEntropy::new(1), Bench::default());
         let any = |_| (['!', 'a', 'b', 'c'][usize::try_from(random.below(4)).unwrap()], random.below(2_000));
         let mut mail: Vec<Mail> = (0..5_000).map(any).collect();

@@ -9,7 +9,7 @@ use crate::partition::core::Storing;
 const STARTS: usize = 60;
 const TIMERS: u16 = 10_000;
 
-/// The limits in bytes that a server has, whose budget of changes is larger.
+/// Sets the byte limits of a real server, whose change budget is larger.
 pub(super) fn as_on_a_server(solo: &mut Solo) {
     let (limits, larger) = (&mut solo.partition.tuning.backpressure, (8 << 20) / CHANGES_MAX);
     limits.leaders_at *= larger;
@@ -55,7 +55,7 @@ fn commands_wait_for_a_checkpoint_that_is_far_behind_and_reads_do_not() {
 }
 
 #[test]
-fn who_has_waited_too_long_is_refused_and_nothing_comes_of_it_later() {
+fn a_command_queued_too_long_is_refused_and_never_applied() {
     let (mut solo, stored) = ahead();
     let (started, applied) = (count(&solo, None), solo.partition.applied());
     solo.now = solo.now.plus(solo.partition.tuning.backpressure.patience);
@@ -66,7 +66,7 @@ fn who_has_waited_too_long_is_refused_and_nothing_comes_of_it_later() {
 }
 
 #[test]
-fn nobody_waits_for_a_checkpoint_that_has_no_room_or_has_failed() {
+fn commands_do_not_wait_for_a_checkpoint_that_lacks_space_or_has_failed() {
     let (mut solo, _) = ahead();
     solo.feed(Event::StoreDeferred);
     assert_eq!(count(&solo, None), STARTS, "a purge may be among them");
@@ -77,7 +77,7 @@ fn nobody_waits_for_a_checkpoint_that_has_no_room_or_has_failed() {
     assert_eq!(solo.partition.tuning.backpressure.waiting.held(), 0);
 }
 
-/// They are in the tables, and none has fired.
+/// A replica whose timers are due and checkpointed, but have not fired.
 fn with_timers_due() -> Solo {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
     solo.start_order();
@@ -105,7 +105,7 @@ fn timers_wait_for_a_checkpoint_without_spinning_and_all_fire_after_it() {
 }
 
 #[test]
-fn much_that_is_committed_at_once_is_answered_over_rounds_or_when_the_leader_is_deposed() {
+fn a_large_commit_is_answered_over_several_rounds_or_when_the_leader_is_deposed() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(1)));
     solo.partition.tuning.portion_rows = 1;
     let mut follow = solo.round((0..5).map(start).collect());

@@ -12,7 +12,7 @@ use engine::partition::command::{
 
 use super::*;
 
-/// How many entries the results of two activities take that come together.
+/// The number of entries used by two activity results that arrive together.
 fn entries_of_two_results(agreed: Agreed) -> u64 {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.partition.tuning.agreed = agreed;
@@ -42,22 +42,22 @@ fn entries_of_two_results(agreed: Agreed) -> u64 {
 }
 
 #[test]
-fn results_share_an_entry_only_when_every_node_knows_such_entries() {
+fn results_share_an_entry_only_when_every_node_supports_it() {
     assert_eq!(entries_of_two_results(Agreed::default()), 1);
     assert_eq!(entries_of_two_results(Agreed::not_yet()), 2);
 }
 
 #[cfg(debug_assertions)]
 #[test]
-fn the_seeded_bug_of_entries_that_older_nodes_do_not_know_is_found() {
+fn the_seeded_bug_that_writes_entries_unknown_to_older_nodes_is_detected() {
     mutants::set(Some("joined-before-all-know-it"));
-    let found = std::panic::catch_unwind(results_share_an_entry_only_when_every_node_knows_such_entries);
+    let found = std::panic::catch_unwind(results_share_an_entry_only_when_every_node_supports_it);
     mutants::set(None);
     assert!(found.is_err());
 }
 
 #[test]
-fn a_purge_leaves_what_does_not_pass_its_filter_any_more_once_every_node_knows_filters() {
+fn a_purge_rechecks_its_filter_once_every_node_supports_filters() {
     let purged = |agreed: Agreed, only: PurgeFilter| {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.partition.tuning.agreed = agreed;
@@ -86,7 +86,7 @@ fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.partition.tuning.agreed = agreed;
     let traced = |solo: &mut Solo| {
-        // The rows go into the tables.
+        // Trigger a checkpoint.
         solo.now = solo.now.plus(Duration::from_secs(2));
         solo.feed(Event::Woke);
         let rows = solo.tables.scan(&[0], &[0xff], usize::MAX).expect("healthy rows");
@@ -121,7 +121,7 @@ fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
 }
 
 #[test]
-fn a_signal_keeps_its_trace_context_only_when_every_node_would() {
+fn a_signal_keeps_its_trace_context_only_when_every_node_supports_it() {
     assert!(!rows_with_a_trace(Agreed::default()).contains(&0));
     let before = Agreed::not_yet();
     before.hear(3);
@@ -129,7 +129,7 @@ fn a_signal_keeps_its_trace_context_only_when_every_node_would() {
 }
 
 #[test]
-fn a_lock_request_passes_its_orchestration_only_when_every_node_knows_that_way() {
+fn a_lock_request_is_routed_through_its_orchestration_only_when_every_node_supports_it() {
     for (edition, way) in [(3, LockWay::Straight), (4, LockWay::FromOrchestration)] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.partition.tuning.agreed = Agreed::not_yet();

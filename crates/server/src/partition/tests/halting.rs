@@ -20,21 +20,21 @@ fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
 }
 
 #[test]
-fn who_asks_for_what_cannot_be_read_hears_that_the_partition_has_halted() {
+fn a_command_on_unreadable_rows_fails_with_a_halt_error() {
     let answers = |solo: &mut Solo| Request::Partition(solo.answer_to_turn(vec![done()]));
     let told = told(|solo| Event::asked(answers(solo), Some(Ticket(8))));
     assert!(matches!(told[..], [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
 
 #[test]
-fn so_does_who_only_reads() {
+fn a_query_on_unreadable_rows_fails_with_a_halt_error() {
     let question = || Query::History { instance: order(), after: 0, limit: 100 };
     let told = told(|_| Event::Questioned { question: question(), ticket: Ticket(8) });
     assert!(matches!(told[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
 
 #[test]
-fn a_leader_whose_rows_are_too_damaged_to_begin_a_copy_makes_way() {
+fn a_leader_too_corrupt_to_start_a_snapshot_transfers_leadership() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));

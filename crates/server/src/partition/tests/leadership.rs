@@ -10,7 +10,7 @@ use crate::partition::replica::{MembersWanted, Pace};
 use crate::partition::serving::Serving;
 
 #[test]
-fn a_new_leader_changes_no_members_by_what_it_heard_before() {
+fn a_new_leader_discards_its_cached_desired_membership() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     let has =
         |solo: &Solo| [2, 3].map(|replica| solo.partition.group().members().contains(ReplicaId(replica)));
@@ -26,7 +26,7 @@ fn a_new_leader_changes_no_members_by_what_it_heard_before() {
 }
 
 #[test]
-fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() {
+fn lease_events_start_before_the_first_move_can_complete() {
     let wanted = ConfigureFeed { keep: 10, subscriptions: Vec::new() };
     let begin_after = |before: Option<Command>| {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
@@ -50,7 +50,7 @@ fn events_of_a_lease_that_has_never_moved_begin_before_its_first_move_can_end() 
 }
 
 #[test]
-fn a_new_subscription_begins_before_the_first_request_and_ends_no_other() {
+fn a_new_subscription_starts_before_the_first_request_and_removes_no_other() {
     let feed = |keep, names: &[&str]| ConfigureFeed {
         keep,
         subscriptions: names.iter().map(|&it| it.into()).collect(),
@@ -70,7 +70,7 @@ fn a_new_subscription_begins_before_the_first_request_and_ends_no_other() {
 }
 
 #[test]
-fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
+fn catalog_time_advances_under_a_leader_whose_clock_is_an_hour_behind() {
     let time_of_a_change = |solo: &mut Solo| {
         let request = Request::Catalog(catalog::Command::DeleteHub(DeleteHub { name: "none".to_owned() }));
         solo.feed(Event::asked(request, Some(Ticket(1))));
@@ -87,7 +87,7 @@ fn the_catalogs_time_goes_on_under_a_leader_whose_clock_is_an_hour_behind() {
 }
 
 #[test]
-fn a_new_leader_has_its_node_look_at_the_catalog_at_once() {
+fn a_new_leader_wakes_the_reconciler_immediately() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     let (outside, epoch) = (outside(&RunnerHandle::default()), solo.partition.leads().expect("it is alone"));
     outside.perform(&mut solo.partition, Perform::Leading(epoch), solo.now);
@@ -95,14 +95,14 @@ fn a_new_leader_has_its_node_look_at_the_catalog_at_once() {
 }
 
 #[test]
-fn an_only_voter_stays_in_office_when_its_node_has_stalled() {
+fn a_sole_voter_remains_active_leader_when_its_node_stalls() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.feed(Event::Stalled(true));
     assert!(solo.partition.leads().is_some());
 }
 
 #[test]
-fn an_only_voter_finds_out_by_itself_that_its_node_may_serve_again() {
+fn a_sole_voter_detects_a_renewed_node_lease() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.partition.tuning.serving = Serving::not_yet(Arc::new(SimClock::new(Duration::ZERO)));
     solo.feed(Event::Woke);

@@ -140,7 +140,7 @@ impl Solo {
         follow
     }
 
-    /// How many events wait for the order.
+    /// The number of events in the order instance's inbox.
     fn inbox(&self) -> u32 {
         let rows = self.partition.whole().expect("healthy rows");
         view::instance(&rows, &order(), false).expect("all rows").expect("it is there").inbox
@@ -225,7 +225,7 @@ impl Solo {
         })
     }
 
-    /// What the log says of the owner.
+    /// The lease epoch and owner recorded in the log.
     fn lease(&mut self) -> (u64, String) {
         let meta = self.partition.meta().expect("healthy rows");
         (meta.epoch.lease.0, meta.owner)
@@ -284,7 +284,7 @@ fn an_orchestration_with_an_activity_completes_across_two_restarts() {
 }
 
 #[test]
-fn timers_due_at_once_fire_over_rounds_none_early_and_who_asks_is_heard_between() {
+fn simultaneous_timers_fire_over_rounds_never_early_and_interleaved_with_requests() {
     const TIMERS: i32 = 5_000;
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     backpressure::as_on_a_server(&mut solo);
@@ -298,7 +298,7 @@ fn timers_due_at_once_fire_over_rounds_none_early_and_who_asks_is_heard_between(
 
     solo.now = due;
     let mut follow = solo.round(vec![Event::Woke]);
-    // One page, and as many as follow it in a round: all of them have the time of its beginning.
+    // One page plus a round's follow-up pages, all stamped with the round's start time.
     assert_eq!(solo.inbox(), 9 * 256);
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
     let asked = Event::asked(Request::Partition(raised), Some(Ticket(1)));
@@ -318,7 +318,7 @@ fn timers_due_at_once_fire_over_rounds_none_early_and_who_asks_is_heard_between(
 }
 
 #[test]
-fn instances_that_wait_take_memory_up_to_a_bound_and_none_once_they_are_in_the_tables() {
+fn waiting_instances_use_bounded_memory_and_none_after_a_checkpoint() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     for number in 0..400 {
         solo.start_named(&format!("order-{number}"));
@@ -382,7 +382,7 @@ fn rot_history(disk: &SimDisk) {
 }
 
 #[test]
-fn a_rotten_row_under_a_turn_halts_the_partition_and_tells_those_who_wait() {
+fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     rot_history(&disk);
@@ -442,7 +442,7 @@ fn outside(tray: &RunnerHandle) -> EffectExecutor {
 }
 
 #[test]
-fn outcomes_that_come_together_are_one_entry_and_each_is_answered() {
+fn simultaneous_results_share_one_entry_and_each_gets_a_reply() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     let charge = |id| Action { id, ..charge() };
@@ -473,7 +473,7 @@ fn outcomes_that_come_together_are_one_entry_and_each_is_answered() {
 }
 
 #[test]
-fn what_was_terminated_leaves_nothing_on_the_board() {
+fn a_terminated_instance_leaves_nothing_in_the_matcher() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     solo.complete_turn(vec![charge()]);
@@ -513,7 +513,7 @@ fn a_command_is_not_answered_before_it_is_durable() {
 }
 
 #[test]
-fn what_was_decided_before_the_process_stood_still_does_not_leave_after_its_lease() {
+fn outputs_from_before_a_process_pause_are_withheld_after_the_lease_expires() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     let clock = Arc::new(SimClock::new(Duration::from_secs(1_700_000_000)));
     let serving = Serving::not_yet(clock.clone());
@@ -550,16 +550,16 @@ fn what_was_decided_before_the_process_stood_still_does_not_leave_after_its_leas
 
 #[cfg(debug_assertions)]
 #[test]
-fn an_answer_that_leaves_because_it_was_decided_on_is_found() {
+fn the_seeded_bug_that_replies_after_lease_expiry_is_detected() {
     mutants::set(Some("decided-before-it-stood-still"));
-    let test = what_was_decided_before_the_process_stood_still_does_not_leave_after_its_lease;
+    let test = outputs_from_before_a_process_pause_are_withheld_after_the_lease_expires;
     let found = std::panic::catch_unwind(test).is_err();
     mutants::set(None);
     assert!(found);
 }
 
 #[test]
-fn who_waits_on_a_full_disk_is_told_and_the_work_goes_on_when_there_is_room() {
+fn a_full_disk_fails_pending_callers_and_work_resumes_when_there_is_space() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = Solo::start(&disk);
     let mut outputs = Outputs::default();
@@ -593,7 +593,7 @@ fn who_waits_on_a_full_disk_is_told_and_the_work_goes_on_when_there_is_room() {
 }
 
 #[test]
-fn a_lone_voter_has_its_compaction_written_although_no_commit_follows() {
+fn a_sole_voter_persists_its_compaction_without_a_later_commit() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     solo.now = solo.now.plus(Duration::from_secs(1));

@@ -14,7 +14,7 @@ fn raise(epoch: u64, site: &str) -> Command {
 }
 
 #[test]
-fn a_lease_that_moves_voids_turns_and_no_activity() {
+fn a_lease_move_invalidates_turns_but_not_activities() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.feed(Event::OwnedBy(owner(1, "west")));
     assert_eq!(solo.lease(), (1, "west".to_owned()), "a site was given a name");
@@ -36,7 +36,7 @@ fn a_lease_that_moves_voids_turns_and_no_activity() {
 }
 
 #[test]
-fn an_older_lease_is_refused_and_what_the_log_says_survives_a_restart() {
+fn an_older_lease_is_refused_and_the_logged_owner_survives_a_restart() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = Solo::start(&disk);
     assert_eq!(solo.ask(raise(5, "east")), Reply::Done);
@@ -51,7 +51,7 @@ fn an_older_lease_is_refused_and_what_the_log_says_survives_a_restart() {
 }
 
 #[test]
-fn who_waits_for_a_reply_while_the_lease_moves_gets_it() {
+fn a_pending_reply_survives_a_lease_move() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     let mut outputs = Outputs::default();
     let start = StartOrchestration {

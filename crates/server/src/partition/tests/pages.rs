@@ -24,7 +24,7 @@ fn pages(solo: &Solo) -> Vec<usize> {
 }
 
 #[test]
-fn a_page_of_large_messages_ends_before_it_is_more_than_an_entry_may_hold() {
+fn a_page_of_large_messages_stays_within_the_entry_size_limit() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     assert_eq!(solo.complete_turn((1..=3).map(|id| ping(id, 3 << 20)).collect()), Reply::Done);
@@ -44,7 +44,7 @@ fn a_partition_that_writes_nothing_pauses_before_it_sends_again() {
 }
 
 #[test]
-fn a_long_page_is_waited_for_by_its_bytes() {
+fn a_large_pages_timeout_scales_with_its_size() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     assert_eq!(solo.complete_turn(vec![ping(1, 2 << 20)]), Reply::Done);
@@ -57,7 +57,7 @@ fn a_long_page_is_waited_for_by_its_bytes() {
 }
 
 #[test]
-fn a_message_that_is_lost_is_sent_again_although_others_keep_following_it() {
+fn a_lost_message_is_resent_despite_a_stream_of_later_ones() {
     let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
     solo.start_order();
     for id in 1..=4 {
@@ -110,7 +110,7 @@ fn a_page_rewinds_only_a_few_children() {
 }
 
 #[test]
-fn a_termination_is_told_of_as_forced_only_where_the_leader_has_ended_the_instance() {
+fn a_termination_is_reported_as_forced_only_if_the_leader_ended_the_instance() {
     for (is_ended_in_time, told) in [(false, 1), (true, 0)] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.start_order();

@@ -22,7 +22,7 @@ pub(super) struct WireCredential {
     created: Moment,
     #[prost(message, optional, tag = "6")]
     expires: Option<Moment>,
-    /// A node of an earlier version says none.
+    /// Older nodes omit it.
     #[prost(string, optional, tag = "7")]
     app: Option<String>,
 }
@@ -72,7 +72,7 @@ impl From<&CredentialView> for WireCredential {
 }
 
 impl WireCredential {
-    /// A role that this version does not know gives nothing here.
+    /// A role that this version does not know grants nothing here.
     pub(super) fn read(self) -> Read<CredentialView> {
         Ok(CredentialView {
             roles: self.roles().collect(),

@@ -8,12 +8,12 @@ use prost::Message;
 use super::{Malformed, Read};
 use crate::dispatch::{Filter, Names};
 
-/// Names and versions in a filter: as many as a worker may send.
+/// Maximum names and versions in a filter, matching the limit for workers.
 const ENTRIES_MAX: usize = 20_000;
 
 #[derive(Clone, PartialEq, Message)]
 struct WireFilter {
-    /// Nothing was named: everything is taken.
+    /// The worker has no filter and accepts everything.
     #[prost(bool, tag = "1")]
     everything: bool,
     #[prost(btree_map = "string, message", tag = "2")]
@@ -30,7 +30,7 @@ struct Versions {
     versions: Vec<String>,
 }
 
-/// What a worker takes.
+/// Encodes a worker's filter.
 pub fn filter(filter: &Filter) -> Bytes {
     let wire = match filter {
         Filter::Everything => WireFilter { everything: true, ..WireFilter::default() },
@@ -44,7 +44,7 @@ pub fn filter(filter: &Filter) -> Bytes {
     wire.encode_to_vec().into()
 }
 
-/// See [`filter`].
+/// Decodes the output of [`filter`].
 pub fn read_filter(bytes: Bytes) -> Read<Filter> {
     let wire = WireFilter::decode(bytes).map_err(|_| Malformed("malformed filter"))?;
     let kinds = [&wire.turns, &wire.activities, &wire.batches];

@@ -25,7 +25,7 @@ pub use self::queries::{question, read_question};
 pub use self::query_results::{answer, read_answer};
 use crate::partition::messages::Request;
 
-/// What another node sent makes no sense here: a later version, or a fault.
+/// A peer's message cannot be decoded, because of a later version or a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Malformed(pub &'static str);
@@ -40,7 +40,7 @@ struct WireRequest {
     catalog: Option<catalog_machine::Entry>,
 }
 
-/// A command, to be put into a log.
+/// Encodes a command.
 pub fn request(request: &Request) -> Bytes {
     let (tag, length) = match request {
         Request::Partition(command) => (1, command.encoded_len()),
@@ -49,7 +49,7 @@ pub fn request(request: &Request) -> Bytes {
     let mut out = Vec::with_capacity(length + 16);
     encode_key(tag, WireType::LengthDelimited, &mut out);
     encode_varint(u64::try_from(length).unwrap_or(u64::MAX), &mut out);
-    // An entry whose time the receiver gives it.
+    // The receiver assigns the entry's time.
     match request {
         Request::Partition(command) => command.encode(&mut out),
         Request::Catalog(command) => command.encode(&mut out),
@@ -57,7 +57,7 @@ pub fn request(request: &Request) -> Bytes {
     out.into()
 }
 
-/// See [`request`].
+/// Decodes the output of [`request`].
 pub fn read_request(bytes: Bytes) -> Read<Request> {
     let read = WireRequest::decode(bytes).map_err(|_| Malformed("malformed request"))?;
     let partition = read.partition.and_then(|entry| entry.command).map(Request::Partition);

@@ -74,7 +74,7 @@ struct Started {
     index: u64,
 }
 
-/// Why there is no answer.
+/// Wire form of an unavailability error.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WireUnavailable {
     #[prost(oneof = "Why", tags = "1, 2, 3, 4, 5, 6, 7")]
@@ -107,7 +107,7 @@ struct TooLarge {
     bytes_max: u64,
 }
 
-/// What a command's author is told.
+/// Encodes a command's outcome.
 pub fn outcome(outcome: &Result<Outcome, Unavailable>) -> Bytes {
     let kind = match outcome {
         Ok(Outcome::Partition(reply)) => Kind::Partition(reply.into()),
@@ -117,7 +117,7 @@ pub fn outcome(outcome: &Result<Outcome, Unavailable>) -> Bytes {
     WireOutcome { kind: Some(kind) }.encode_to_vec().into()
 }
 
-/// See [`outcome`].
+/// Decodes the output of [`outcome`].
 pub fn read_outcome(bytes: Bytes) -> Read<Result<Outcome, Unavailable>> {
     let wire = WireOutcome::decode(bytes).map_err(|_| Malformed("malformed outcome"))?;
     match wire.kind.ok_or(Malformed("unknown outcome kind"))? {
@@ -161,7 +161,7 @@ impl WireReply {
 impl From<&Unavailable> for WireUnavailable {
     fn from(why: &Unavailable) -> Self {
         let why = match why {
-            // Only the asker's own node says the second.
+            // Only the caller's own node reports `NotServing`.
             Unavailable::NotLeading | Unavailable::NotServing => Why::NotLeading(()),
             Unavailable::Overloaded => Why::Overloaded(()),
             Unavailable::Halted(why) => Why::Halted(why.clone()),

@@ -14,7 +14,7 @@ use super::{Malformed, Numbered as _, Read, entity_id, instance_id, moment, numb
 use crate::dispatch::WorkerCoverage;
 use crate::partition::messages::Query;
 
-/// More is asked for by nobody here.
+/// An upper bound on the page size of any legitimate query.
 const LIMIT_MAX: usize = 65_536;
 
 numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
@@ -26,13 +26,13 @@ struct WireQuery {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190"
     )]
     kind: Option<Kind>,
-    /// Of [`Kind::Placements`]. An older node passes over it, and answers the same.
+    /// For [`Kind::Placements`]. An older node ignores it and returns the same result.
     #[prost(string, optional, tag = "60")]
     hub_name: Option<String>,
-    /// Of [`Kind::Leases`]: only this hub's. An older node passes over it, and answers with all.
+    /// Restricts [`Kind::Leases`] to one hub. An older node ignores it and returns all leases.
     #[prost(uint32, optional, tag = "61")]
     lease_of: Option<u32>,
-    /// Of [`Query::Within`]. An older node passes over it, and answers at any length.
+    /// For [`Query::Within`]. An older node ignores it and returns a result of any size.
     #[prost(uint64, optional, tag = "62")]
     bytes_max: Option<u64>,
 }
@@ -131,12 +131,12 @@ struct Purges {
     limit: u32,
 }
 
-/// One thing by its name.
+/// A look-up by name.
 #[derive(Clone, PartialEq, Message)]
 struct One {
     #[prost(string, tag = "1")]
     name: String,
-    /// With its values.
+    /// Whether to include its values.
     #[prost(bool, tag = "2")]
     whole: bool,
 }
@@ -144,13 +144,13 @@ struct One {
 /// A page of a list.
 #[derive(Clone, PartialEq, Message)]
 struct Page {
-    /// Of what, where the list is of something.
+    /// The object that the list belongs to, if any.
     #[prost(string, tag = "1")]
     of: String,
-    /// Beyond this name.
+    /// Start after this name.
     #[prost(string, optional, tag = "2")]
     after: Option<String>,
-    /// Beyond this number.
+    /// Start after this number.
     #[prost(uint64, tag = "3")]
     beyond: u64,
     #[prost(uint64, tag = "4")]
@@ -230,7 +230,7 @@ fn wire(question: &Query) -> Kind {
         ..Page::default()
     };
     match question {
-        // What is here is read here; another node would be asked for what is there.
+        // A local read is never forwarded, since another node would read its own replica.
         Query::Here(question) | Query::Within(_, question) => wire(question),
         Query::Instance { instance, with_values } => Kind::Instance(one(instance.as_str(), *with_values)),
         Query::Instances { filter, after, limit } => Kind::Instances(Instances {
@@ -308,7 +308,7 @@ fn wire(question: &Query) -> Kind {
     }
 }
 
-/// See [`question`].
+/// Decodes the output of [`question`].
 pub fn read_question(bytes: Bytes) -> Read<Query> {
     let wire = WireQuery::decode(bytes).map_err(|_| Malformed("malformed query"))?;
     match wire.bytes_max.and_then(|bytes_max| usize::try_from(bytes_max).ok()) {

@@ -35,13 +35,13 @@ struct WireQueryResult {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190"
     )]
     kind: Option<Kind>,
-    /// Beside `Members`: entries that each lacks. Older nodes do not say.
+    /// With `Members`: each member's lag in entries. Older nodes omit it.
     #[prost(btree_map = "uint64, uint64", tag = "60")]
     lags: BTreeMap<u64, u64>,
-    /// Beside `Members`: those that the leader does not hear. Nor do they say this.
+    /// With `Members`: the unresponsive members. Older nodes omit it.
     #[prost(uint64, repeated, tag = "61")]
     unheard: Vec<u64>,
-    /// Beside `Members`: the leader's last committed entry, and its timeline. Nor these.
+    /// With `Members`: the leader's last committed entry and its timeline. Older nodes omit them.
     #[prost(uint64, tag = "62")]
     index: u64,
     #[prost(uint64, tag = "63")]
@@ -135,12 +135,12 @@ enum Kind {
     Parked(List<ParkedMessage>),
 }
 
-/// A message that others are made of.
+/// A message that can be nested in others.
 trait Wire: Message + Default + std::fmt::Debug {}
 
 impl<T: Message + Default + std::fmt::Debug> Wire for T {}
 
-/// What may not exist.
+/// An optional value.
 #[derive(Clone, PartialEq, Message)]
 struct Found<T: Wire> {
     #[prost(message, optional, tag = "1")]
@@ -161,7 +161,7 @@ struct WireMatches {
     page: WireInstances,
 }
 
-/// A list of nodes, with what holds for all of them.
+/// A list of nodes, with the cluster settings.
 #[derive(Clone, PartialEq, Message)]
 struct WireNodes {
     #[prost(message, repeated, tag = "1")]
@@ -178,11 +178,11 @@ fn list<'a, T, W: Wire + From<&'a T>>(items: &'a [T]) -> List<W> {
     List { items: items.iter().map(W::from).collect() }
 }
 
-/// What a question is answered with.
+/// Encodes a query result.
 pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
     let kind = match answer {
         Err(why) => Kind::Unavailable(why.into()),
-        // Nobody asks another node for it.
+        // Local reads are never sent to another node.
         Ok(QueryResult::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
         Ok(QueryResult::Instance(view)) => Kind::Instance(found(view.as_deref())),
         Ok(QueryResult::Instances(page)) => Kind::Instances(page.into()),
@@ -238,7 +238,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
     WireQueryResult { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
 }
 
-/// See [`answer`].
+/// Decodes the output of [`answer`].
 pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
     let wire = WireQueryResult::decode(bytes).map_err(|_| Malformed("malformed query result"))?;
     Ok(Ok(match wire.kind.ok_or(Malformed("unknown query result kind"))? {

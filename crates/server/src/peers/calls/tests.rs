@@ -1,6 +1,4 @@
-//! Every variant there and back, and what is twisted on its way.
-//!
-//! Not here: frames, and what is done about a call.
+//! Round-trip tests of every variant, and tests of corrupted input.
 
 use engine::partition::relations::FactsPage;
 use std::collections::BTreeMap;
@@ -444,7 +442,7 @@ fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
     all
 }
 
-/// Which variant it is, so that one without a sample is noticed: a new one does not compile here.
+/// Numbers the variants, to detect one without a sample. A new variant fails to compile here.
 fn variant_of_question(question: &Query) -> usize {
     match question {
         Query::Here(_) => unreachable!("no node asks another for it"),
@@ -539,14 +537,14 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
     }
 }
 
-/// All numbers from 0 on are there.
+/// Asserts that the numbers cover `0..count`.
 fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
     let numbers: std::collections::BTreeSet<usize> = numbers.collect();
     assert_eq!(numbers, (0..count).collect(), "a variant has no sample");
 }
 
 #[test]
-fn every_question_is_read_as_it_was_asked() {
+fn every_query_round_trips() {
     assert_no_gap(questions().iter().map(variant_of_question), 41);
     for asked in questions() {
         assert_eq!(read_question(question(&asked)), Ok(asked));
@@ -554,7 +552,7 @@ fn every_question_is_read_as_it_was_asked() {
 }
 
 #[test]
-fn every_answer_is_read_as_it_was_given() {
+fn every_query_result_round_trips() {
     assert_no_gap(answers().iter().map(variant_of_answer), 39);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
@@ -565,7 +563,7 @@ fn every_answer_is_read_as_it_was_given() {
 }
 
 #[test]
-fn every_outcome_is_read_as_it_was_given() {
+fn every_outcome_round_trips() {
     assert_eq!(Refusal::of(12), Some(Refusal::PayloadMissing));
     assert_eq!(outcomes().len(), 17 + 16 + 30, "each reason and each refusal once");
     for given in outcomes() {
@@ -574,7 +572,7 @@ fn every_outcome_is_read_as_it_was_given() {
 }
 
 #[test]
-fn commands_are_read_as_they_were_asked() {
+fn commands_round_trip() {
     let command = Command::RaiseEvent(RaiseEvent {
         instance: "a".to_owned(),
         name: "paid".to_owned(),
@@ -593,7 +591,7 @@ fn commands_are_read_as_they_were_asked() {
 }
 
 #[test]
-fn filters_are_read_as_they_were_said() {
+fn filters_round_trip() {
     let names = |name: &str, versions: &[&str]| {
         [(name.to_owned(), versions.iter().map(ToString::to_string).collect())].into()
     };
@@ -611,7 +609,7 @@ fn filters_are_read_as_they_were_said() {
 }
 
 #[test]
-fn what_is_twisted_is_refused_or_something_else_and_never_a_panic() {
+fn decoding_corrupted_input_never_panics() {
     let refused = |bytes: &'static [u8]| {
         let bytes = Bytes::from_static(bytes);
         read_request(bytes.clone()).is_err()

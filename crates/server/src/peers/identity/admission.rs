@@ -25,14 +25,14 @@ use crate::peers::net::handshake::HandshakeError;
 use crate::peers::net::tls;
 use crate::peers::net::wire::{GREETING_BYTES_MAX, Incoming, PROTOCOL, PROTOCOL_OLDEST, say};
 
-/// How long the catalog may take: it may be without a leader for a while.
+/// Timeout for registration in the catalog, which may briefly have no leader.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(20);
 
-/// What a node that joins says.
+/// A join or renewal request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub(super) struct Request {
-    /// The oldest version that it speaks.
+    /// The oldest protocol version that the node supports.
     #[prost(uint32, tag = "1")]
     pub protocol: u32,
     #[prost(bytes = "vec", tag = "2")]
@@ -49,12 +49,12 @@ pub(super) struct Request {
     pub upgrade_domain: String,
     #[prost(string, tag = "8")]
     pub site: String,
-    /// The latest version that it speaks; 0 is 1.
+    /// The latest protocol version that it supports; 0 means 1.
     #[prost(uint32, tag = "9")]
     pub edition: u32,
     #[prost(bool, tag = "10")]
     pub witness: bool,
-    /// The certificate, DER, of who is a node already and wants a new one; all but the key is empty then.
+    /// For a renewal, the node's current DER certificate. All other fields except the key are then empty.
     #[prost(bytes = "vec", tag = "11")]
     pub certificate: Vec<u8>,
     /// See [`Asks::rejoin`].
@@ -62,16 +62,16 @@ pub(super) struct Request {
     pub rejoin: bool,
 }
 
-/// What it is told.
+/// The response to a join or renewal request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Answer {
-    /// Why not, as a code of the register; empty: it is let in.
+    /// The error code; empty if the node is admitted.
     #[prost(string, tag = "1")]
     pub code: String,
-    /// Why not, in words.
+    /// The error message.
     #[prost(string, tag = "2")]
     pub text: String,
-    /// 16 bytes.
+    /// The cluster id, 16 bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub cluster: Vec<u8>,
     #[prost(uint64, tag = "4")]
@@ -82,7 +82,7 @@ pub(super) struct Answer {
     /// The CA certificate, in PEM format.
     #[prost(string, tag = "6")]
     pub ca: String,
-    /// Where the others are.
+    /// The addresses of the other nodes.
     #[prost(btree_map = "uint64, string", tag = "7")]
     pub nodes: BTreeMap<u64, String>,
 }
@@ -116,21 +116,21 @@ impl JoinCredential {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct Asks {
-    /// What it knows.
+    /// The latest edition that the node supports.
     pub edition: u32,
-    /// What it wants to be called.
+    /// Its requested name.
     pub name: String,
-    /// Where it is reached.
+    /// Its advertised address.
     pub address: String,
-    /// What fails together, or empty.
+    /// Its fault domain, or empty.
     pub fault_domain: String,
-    /// What is upgraded together, or empty.
+    /// Its upgrade domain, or empty.
     pub upgrade_domain: String,
-    /// The place of which none may have a majority, or empty.
+    /// Its site, or empty. No site may hold a quorum.
     pub site: String,
-    /// Of hubs' partitions it keeps the log alone.
+    /// It stores only the logs of hubs' partitions.
     pub witness: bool,
-    /// The same for each attempt of one node, another one for each node.
+    /// An idempotency key, unique per node and stable across attempts.
     pub join: [u8; 32],
     /// It replaces the member of the same name, which has lost its data.
     pub rejoin: bool,
@@ -138,12 +138,12 @@ pub struct Asks {
     pub credential: JoinCredential,
 }
 
-/// The answer of [`Admits`].
+/// The result of [`Admits`].
 pub type Admitted<'a> = Pin<Box<dyn Future<Output = Result<NodeId, Refusal>> + Send + 'a>>;
 
-/// Gives nodes their numbers.
+/// Assigns node ids.
 pub trait Admits: Send + Sync + fmt::Debug {
-    /// The number of a node that joins. Asked again with the same `join`, it is the same.
+    /// Returns a joining node's id. Idempotent for the same `join`.
     fn admit(&self, asks: Asks) -> Admitted<'_>;
 }
 
@@ -155,7 +155,7 @@ pub struct Joins {
     pub(super) secret: Option<SecretFile>,
     admits: Arc<dyn Admits>,
     clock: Arc<dyn Clock>,
-    /// Held while a token is looked at and bound.
+    /// Held while a token is verified and bound.
     binding: tokio::sync::Mutex<()>,
 }
 
@@ -178,7 +178,7 @@ impl Joins {
         Self { secret, ..self }
     }
 
-    /// Read for each who asks: the key may be brought or taken away while the node runs.
+    /// Loaded for each request, because the CA key may be added or removed while the node runs.
     pub(super) fn authority(&self) -> Result<CertificateAuthority, Refusal> {
         let none = || Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key");
         self.files.authority(&self.kept)?.ok_or_else(none)
@@ -315,7 +315,7 @@ impl Joins {
         Ok((node, self.answer(&authority, node, certificate, nodes)))
     }
 
-    /// Looks at a token and binds it to a key: one at a time, on a thread that may wait for the disk.
+    /// Verifies a token and binds it to a key, one at a time and on a blocking thread.
     async fn bind(
         &self,
         secret: Vec<u8>,

@@ -28,7 +28,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks what a node is to be called and where it is reached.
+/// Validates a node's name and address.
 pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
     check_name(name)?;
     if !is_address(address) {
@@ -47,7 +47,7 @@ pub(super) fn check(name: &str, address: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Begins a cluster. A directory that belongs to one is refused.
+/// Creates a cluster. Rejects a directory that already belongs to one.
 pub fn found(
     files: &Files,
     name: &str,

@@ -192,7 +192,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
     #[test]
-    fn an_authority_comes_back_from_its_files() {
+    fn a_ca_round_trips_through_its_files() {
         let cluster = ClusterId([7; 16]);
         let authority = CertificateAuthority::found(cluster, NOW).unwrap();
         let certificate = authority.certificate_pem().to_owned();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_a_nodes_name_for_clients_nor_one_that_no_host_has() {
+    fn a_listener_certificate_rejects_node_names_and_invalid_host_names() {
         let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
         let sign = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_public_key_is_not_signed() {
+    fn an_invalid_public_key_is_not_signed() {
         let authority = CertificateAuthority::found(ClusterId([7; 16]), NOW).unwrap();
         for key in [&[][..], &[4; 64], &[2; 65], &[4; 66]] {
             assert!(authority.sign(NodeId(2), key, NOW).is_err(), "{} bytes", key.len());

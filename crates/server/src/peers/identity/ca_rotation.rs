@@ -17,7 +17,7 @@ const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
 /// Whether a node retains the new CA key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Key {
-    /// It stays there, and the node lets others join.
+    /// The key is stored, so the node can admit others.
     Kept,
     /// It is used once.
     Forgotten,
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_power_cut_anywhere_it_is_done_again_and_nothing_of_the_old_authority_is_left() {
+    fn rotation_can_be_repeated_after_any_power_cut_and_leaves_nothing_of_the_old_ca() {
         for ios in 0.. {
             let (disk, files, kept) = founded(ios);
             let token = tokens::make(&files, Duration::from_secs(60), NOW, &SimEntropy::new(1)).unwrap();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_kept_by_mistake_goes_the_second_time() {
+    fn repeating_the_rotation_removes_a_key_that_was_kept_by_mistake() {
         let (_, files, kept) = founded(1);
         let made = make(&files, NOW).unwrap();
         for key in [Key::Kept, Key::Forgotten] {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_authority_of_this_cluster_changes_nothing() {
+    fn an_invalid_or_foreign_ca_changes_nothing() {
         let (_, files, kept) = founded(1);
         let before = files.identity(&kept).unwrap().fingerprint();
         let (ours, theirs) = (make(&files, NOW).unwrap(), make(&founded(2).1, NOW).unwrap());

@@ -38,24 +38,24 @@ const HAS_RUN: &str = "has-run";
 const EXPELLED: &str = "expelled";
 /// The plan of an unfinished `cluster recover apply`, relative to the data directory.
 pub const UNFINISHED_PLAN: &str = "cluster/recovery-plan.json";
-/// Beside the node log's segments, and says what `has-run` does.
+/// The counterpart of `has-run` in the WAL directory.
 const OWNER: &str = "owner";
-/// A longer file is none of these.
+/// Size limit of an identity file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const SCHEMA: u32 = 1;
 
-/// What a node knows of itself and of the others, without the proof.
+/// A node's identity and known peers, without its credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRecord {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// What people call it.
+    /// The node's display name.
     pub name: String,
-    /// Where others reach it, `HOST:PORT`.
+    /// Its advertised address, `HOST:PORT`.
     pub address: String,
-    /// Where the others were reached when it last heard of them.
+    /// The last known addresses of the other nodes.
     pub nodes: BTreeMap<NodeId, String>,
-    /// Those that were removed: nobody speaks with them any more.
+    /// Removed nodes, whose connections are rejected.
     pub gone: BTreeSet<NodeId>,
 }
 
@@ -88,7 +88,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Those of a data directory, which need not exist.
+    /// The data directory need not exist.
     pub fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
         Self { disk, dir: data_dir.join("cluster"), data_dir: data_dir.to_owned() }
     }
@@ -97,7 +97,7 @@ impl Files {
         Self { dir: self.data_dir.join("log"), ..self.clone() }
     }
 
-    /// Whose they are; `None`: there is no identity, and never was one that a node has run with.
+    /// Reads the node record. `None` if there is no identity and no node has run here with one.
     pub fn read(&self) -> Result<Option<NodeRecord>, Refusal> {
         let Some(text) = self.read_file(IDENTITY)? else {
             // Starting standalone would recreate data held elsewhere, and a new cluster would overwrite the
@@ -122,12 +122,12 @@ impl Files {
         }))
     }
 
-    /// The same where there has to be an identity.
+    /// Like [`Self::read`], but a missing identity is an error.
     pub(super) fn of_a_node(&self) -> Result<NodeRecord, Refusal> {
         self.read()?.ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "no node identity found"))
     }
 
-    /// The proof that goes with it.
+    /// Loads the record's credentials.
     pub fn identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
         let retired = self.retired().read_identity(kept).ok().map(Box::new);
         Ok(Identity { retired, ..self.read_identity(kept)? })
@@ -175,7 +175,7 @@ impl Files {
         authority.map(Some).map_err(|error| self.unusable(&error))
     }
 
-    /// The same where it is needed.
+    /// Like [`Self::authority`], but a missing key is an error.
     pub(super) fn needed_authority(&self, kept: &NodeRecord) -> Result<CertificateAuthority, Refusal> {
         self.authority(kept)?
             .ok_or_else(|| Refusal::new(&codes::NO_IDENTITY, "the CA key (ca.key) is not on this node"))
@@ -191,9 +191,9 @@ impl Files {
         self.remove_file(CA_KEY)
     }
 
-    /// Keeps an identity, last of all that makes a node part of a cluster.
+    /// Persists an identity, as the last step of becoming a cluster member.
     pub(super) fn keep(&self, kept: &NodeRecord, proof: &NodeCredentials) -> Result<(), Refusal> {
-        // The key of a cluster that was begun here and never had an identity.
+        // Remove a CA key left by an interrupted cluster creation.
         if let Some(key) = self.read_file(CA_KEY)?
             && CertificateAuthority::load(kept.cluster, proof.ca.clone(), &key).is_err()
         {
@@ -205,12 +205,12 @@ impl Files {
         self.remember(kept)
     }
 
-    /// Keeps a new certificate of the node, for the key that it has.
+    /// Persists a new certificate for the node's existing key.
     pub(super) fn keep_certificate(&self, certificate: &str) -> Result<(), Refusal> {
         self.write_file(NODE, certificate, Readers::All)
     }
 
-    /// Keeps what is known now: the node's name and address, and where the others are.
+    /// Persists the node's name and address, and its peers' addresses.
     pub fn remember(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let written = Written {
             schema: SCHEMA,
@@ -226,7 +226,7 @@ impl Files {
         self.write_file(IDENTITY, &(text + "\n"), Readers::All)
     }
 
-    /// The node's key, also to join with: the same one for each attempt, so that a repeat is known as one.
+    /// Loads or creates the node's key. Every join attempt uses the same key, so that retries are recognised.
     pub(super) fn own_key(&self) -> Result<NewKey, Refusal> {
         if let Some(pem) = self.read_file(NODE_KEY)? {
             return NewKey::load(pem).map_err(|error| self.unusable(&error));
@@ -236,8 +236,8 @@ impl Files {
         Ok(key)
     }
 
-    /// Before the node log is opened: an identity whose log is gone is refused. Its replicas have promised
-    /// votes and entries that nobody here remembers; a new log would let them promise otherwise.
+    /// Rejects an identity whose WAL is missing. Call it before opening the WAL. With a new WAL, its replicas could
+    /// contradict their earlier votes and acknowledgements.
     pub fn check_data(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let plan = self.data_dir.join(UNFINISHED_PLAN);
         if self.disk.exists(&plan).map_err(|error| self.failed("look for", &plan, &error))? {
@@ -246,7 +246,7 @@ impl Files {
         }
         let is_ours = match (self.of_log().read_file(OWNER)?, self.read_file(HAS_RUN)?) {
             (Some(said), _) => said == owner(kept) && self.has_data()?,
-            // Empty: of before logs said whose they are.
+            // An empty marker is from a version whose WAL recorded no owner.
             (None, Some(ran)) => ran.is_empty() && self.has_data()?,
             (None, None) => true,
         };
@@ -273,8 +273,7 @@ impl Files {
         Ok(self.read_file(HAS_RUN)?.is_some())
     }
 
-    /// After the node log was opened and before anything is said to other nodes: from now on the identity
-    /// is worth nothing without it.
+    /// Binds the identity to the WAL. Call it after opening the WAL and before contacting other nodes.
     pub fn has_run(&self, kept: &NodeRecord) -> Result<(), Refusal> {
         let owner = owner(kept);
         if self.read_file(HAS_RUN)?.is_none_or(|ran| ran.is_empty()) {
@@ -284,13 +283,13 @@ impl Files {
         Ok(())
     }
 
-    /// Whether a node has run in the data directory. An empty `log/` is none: a disk that is not mounted leaves one.
+    /// Whether a node has run in the data directory. An empty `log/` does not count: an unmounted disk leaves one.
     pub(super) fn has_data(&self) -> Result<bool, Refusal> {
         let log = self.data_dir.join("log/format");
         self.disk.exists(&log).map_err(|error| self.failed("look for", &log, &error))
     }
 
-    /// The files in a directory beside them, by name; none where there is no directory.
+    /// The file names in a subdirectory; empty if it does not exist.
     pub(super) fn list(&self, dir: &str) -> Result<Vec<String>, Refusal> {
         let path = self.dir.join(dir);
         match self.disk.list(&path) {
@@ -303,7 +302,7 @@ impl Files {
         }
     }
 
-    /// Removes the files of a directory beside them, durably.
+    /// Durably removes the files of a subdirectory.
     pub(super) fn empty(&self, dir: &str) -> Result<(), Refusal> {
         self.list(dir)?.iter().try_for_each(|name| self.remove_file(&format!("{dir}/{name}")))?;
         let path = self.dir.join(dir);
@@ -322,7 +321,7 @@ impl Files {
         }
     }
 
-    /// A file's text; `None`: it is not there.
+    /// A file's text; `None` if it does not exist.
     pub(super) fn read_file(&self, name: &str) -> Result<Option<String>, Refusal> {
         let path = self.dir.join(name);
         let failed = |error: io::Error| self.failed("read", &path, &error);
@@ -344,7 +343,7 @@ impl Files {
         self.read_file(name)?.ok_or_else(|| self.spoilt(name, "the file is missing"))
     }
 
-    /// Replaces a file, durably: after a crash there is the old one or the new one.
+    /// Replaces a file atomically and durably.
     pub(super) fn write_file(&self, name: &str, text: &str, readers: Readers) -> Result<(), Refusal> {
         let path = self.dir.join(name);
         let unfinished = self.dir.join(format!("{name}.new"));
@@ -355,7 +354,7 @@ impl Files {
         };
         let write = || {
             self.disk.create_dir_all(&dir)?;
-            // What a crash left may be readable by others.
+            // A temporary file left by a crash may be readable by others.
             if self.disk.exists(&unfinished)? {
                 self.disk.remove(&unfinished)?;
             }
@@ -363,7 +362,7 @@ impl Files {
             file.write_at(text.as_bytes(), 0)?;
             file.sync_all()?;
             self.disk.rename(&unfinished, &path)?;
-            // The names of new directories too, up to the one that holds the data directory.
+            // Also sync the entries of new directories, up to the data directory's parent.
             let above = dir.ancestors().take_while(|above| above.starts_with(&self.data_dir));
             let beside = self.data_dir.parent().filter(|parent| !parent.as_os_str().is_empty());
             above.chain(beside).try_for_each(|dir| self.disk.sync_dir(dir))
@@ -371,7 +370,7 @@ impl Files {
         write().map_err(|error: io::Error| self.failed("write", &path, &error))
     }
 
-    /// The disk says no. The identity may be as good as ever, and nobody should throw it away for that.
+    /// Reports an I/O error. The identity may be intact, so the error must not suggest discarding it.
     fn failed(&self, what: &str, path: &Path, error: &io::Error) -> Refusal {
         Refusal::new(&codes::DATA_DIR_UNUSABLE, format!("{what} {}: {error}", path.display()))
     }

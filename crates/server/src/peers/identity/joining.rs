@@ -30,29 +30,28 @@ pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 /// An answer holds two certificates and an address for each node.
 pub(super) const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// What a node says of itself when it joins.
+/// The properties that a joining node declares.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct Wanted {
-    /// What it wants to be called, unique in the cluster; empty: a name made from its key.
+    /// Its name, unique in the cluster. If empty, one is derived from its key.
     pub name: String,
-    /// Where others are to reach it, `HOST:PORT`.
+    /// Its advertised address, `HOST:PORT`.
     pub address: String,
-    /// What fails together, `/region/zone/rack`, or empty.
+    /// Its fault domain, `/region/zone/rack`, or empty.
     pub fault_domain: String,
-    /// What is upgraded together, or empty.
+    /// Its upgrade domain, or empty.
     pub upgrade_domain: String,
-    /// The place of which none may have a majority, or empty.
+    /// Its site, or empty. No site may hold a quorum.
     pub site: String,
-    /// Of hubs' partitions it is to keep the log alone.
+    /// It stores only the logs of hubs' partitions.
     pub witness: bool,
     /// It replaces the member of the same name, which has lost its data.
     pub rejoin: bool,
 }
 
-/// Joins with a token. A directory that belongs to the token's cluster already is left as it is and is no
-/// error, so that a node can be started with the same arguments again; one of another cluster, or with
-/// data of its own, is refused.
+/// Joins with a token. Succeeds without changes if the directory already belongs to the token's cluster, so that a node
+/// can restart with the same arguments. Rejects a directory of another cluster or with standalone data.
 pub async fn join(
     files: &Files,
     token: &JoinToken,
@@ -101,7 +100,7 @@ pub async fn join(
     Ok(kept)
 }
 
-/// Keeps where a node is reached from now on, if that has changed. The others hear of it when it starts.
+/// Persists a changed advertised address. Peers learn it when the node starts.
 pub fn move_to(
     files: &Files,
     token: &JoinToken,
@@ -118,8 +117,8 @@ pub fn move_to(
     Ok(kept)
 }
 
-/// Refuses an address at which only this machine reaches the node, where the cluster is on others. Nobody
-/// would notice until the node that connects to all of them is gone.
+/// Rejects a local-only address if the cluster is on other machines. The mistake would otherwise go unnoticed until the
+/// node that connects to all of them is gone.
 fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
     if !is_this_machine(host_of(address)) || is_this_machine(host_of(&token.address)) {
         return Ok(());
@@ -147,7 +146,7 @@ pub(super) async fn ask(
     let stream = connecting.await.map_err(|_| HandshakeError::Late)?.map_err(HandshakeError::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(config);
     let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
-    // A node that was removed has a good certificate still, and would join with the secret itself.
+    // A removed node still has a valid certificate, and could use the secret to join.
     if let Some((cluster, node)) = only {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         if !shown.is_some_and(|shown| is_for(shown, cluster, node)) {
@@ -201,7 +200,7 @@ pub(super) fn read_answer(
     Ok((kept, proof, identity.fingerprint()))
 }
 
-/// Why a node at an address did not answer what it was asked.
+/// Converts a failed request to `address` into an error.
 pub(super) fn refusal(address: &str, trouble: HandshakeError) -> Refusal {
     let unreachable =
         |why: String| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} failed: {why}"));

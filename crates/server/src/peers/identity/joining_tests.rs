@@ -1,4 +1,4 @@
-//! A cluster begins and nodes join it, over real sockets, with each file on a disk that can lose power.
+//! Tests of cluster creation and joining, over real sockets and on disks that can lose power.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -23,7 +23,7 @@ use crate::transport::edition::Agreed;
 const DATA: &str = "/data";
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Numbers from 2 on, the same for the same attempt; "taken" is taken.
+/// Assigns ids from 2, idempotently. Rejects the name "taken".
 #[derive(Debug, Default)]
 pub(super) struct Catalog(Mutex<Vec<Asks>>);
 
@@ -135,7 +135,7 @@ async fn a_node_joins_with_a_token_and_has_a_session_at_once() {
 }
 
 #[tokio::test]
-async fn a_token_is_for_one_node_which_may_ask_again() {
+async fn a_token_admits_one_node_which_may_retry() {
     let first = first(1).await;
     let token = token(&first, 7);
     let (disk, files) = empty(2);
@@ -143,7 +143,7 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
     let kept = join(&files, &token, wanted("b"), &Connector::default(), clock())
         .await
         .expect("the same node, another name");
-    // The answer was lost: the key is there, the identity is not.
+    // Simulate a lost response: the key exists, but the identity does not.
     let identity = Path::new(DATA).join("cluster/identity.json");
     disk.remove(&identity).unwrap();
     assert_eq!(
@@ -161,7 +161,7 @@ async fn a_token_is_for_one_node_which_may_ask_again() {
 }
 
 #[tokio::test]
-async fn a_key_that_has_joined_under_one_authority_is_a_stranger_to_another() {
+async fn a_key_that_joined_under_one_ca_is_unknown_under_another() {
     let (old, new) = (first(1).await, first(2).await);
     let ((_, node), (_, thief)) = (empty(3), empty(4));
     join(&node, &token(&old, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_key_that_has_joined_under_one_authority_is_a_stranger_to_another() {
 }
 
 #[tokio::test]
-async fn tokens_that_are_wrong_or_over_are_refused_by_whoever_looks() {
+async fn invalid_or_expired_tokens_are_rejected_on_either_side() {
     let first = first(1).await;
     let (_, files) = empty(2);
     let good = token(&first, 7);
@@ -187,7 +187,7 @@ async fn tokens_that_are_wrong_or_over_are_refused_by_whoever_looks() {
     let refusal = join(&files, &good, wanted("b"), &Connector::default(), late).await.expect_err("over");
     assert_eq!(refusal.code, &codes::JOIN_TOKEN_EXPIRED);
     assert!(refusal.text.contains("check the clock"), "{refusal}");
-    // A clock that is behind, or somebody who changed the time in the token: the other side looks too.
+    // The issuer checks too, in case the joiner's clock is behind or the token's expiry was altered.
     let over = make(&first.files, Duration::ZERO, NOW, &SimEntropy::new(8)).unwrap();
     let changed = JoinToken { expires: NOW + HOUR, ..over };
     check_refused(&files, &changed, "b", &codes::JOIN_TOKEN_EXPIRED).await;
@@ -226,7 +226,7 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
 }
 
 #[tokio::test]
-async fn a_tokens_secret_is_told_to_no_other_node_than_made_it() {
+async fn a_tokens_secret_is_sent_only_to_its_issuer() {
     let first = first(1).await;
     let ((_, other), (_, new)) = (empty(2), empty(3));
     let kept = join(&other, &token(&first, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
@@ -268,7 +268,7 @@ async fn a_node_that_joins_again_keeps_its_new_address() {
 }
 
 #[tokio::test]
-async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
+async fn only_a_node_with_the_ca_key_issues_tokens_and_admits_nodes() {
     let first = first(1).await;
     let (_, files) = empty(2);
     let kept = join(&files, &token(&first, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
@@ -281,7 +281,7 @@ async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let sessions = start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(Heard::default()));
-    // The key is brought while the node runs, taken away, and brought again.
+    // The key is added, removed and added again while the node runs.
     let authority = first.files.authority(&first.kept).unwrap().unwrap();
     files.keep_authority(&authority).unwrap();
     let token = JoinToken { address, ..make(&files, HOUR, NOW, &SimEntropy::new(8)).unwrap() };
@@ -293,14 +293,14 @@ async fn only_where_the_authoritys_key_is_tokens_are_made_and_nodes_let_in() {
 }
 
 #[test]
-fn tokens_whose_time_is_over_go_when_another_is_made() {
+fn creating_a_token_deletes_expired_ones() {
     let (disk, files) = empty(1);
     found(&files, "a", "h:1", NOW, &SimEntropy::new(1)).unwrap();
     let tokens = || disk.list(&Path::new(DATA).join("cluster/tokens")).unwrap().len();
     make(&files, HOUR, NOW, &SimEntropy::new(2)).unwrap();
     make(&files, HOUR, NOW, &SimEntropy::new(3)).unwrap();
     assert_eq!(tokens(), 2);
-    // Somebody else is writing one at this moment.
+    // Another token is being written concurrently.
     let unfinished = Path::new(DATA).join("cluster/tokens/ab.json.new");
     disk.open(&unfinished, Mode::Create).unwrap();
     make(&files, HOUR, NOW + HOUR, &SimEntropy::new(4)).unwrap();
@@ -309,7 +309,7 @@ fn tokens_whose_time_is_over_go_when_another_is_made() {
 }
 
 #[test]
-fn a_power_cut_while_a_cluster_begins_leaves_none_or_all_of_it() {
+fn cluster_creation_is_atomic_across_power_cuts() {
     let mut outcomes = [0; 2];
     for io in 1..80 {
         let disk = SimDisk::new(io);
@@ -350,14 +350,14 @@ fn an_identity_whose_log_was_wiped_is_refused() {
     let (disk, wiped) = empty(2);
     found(&wiped, "a", "h:1", NOW, &SimEntropy::new(1)).unwrap();
     wiped.has_run(&kept).unwrap();
-    // As where the disk of the log is not mounted.
+    // Simulate an unmounted WAL disk.
     disk.create_dir_all(&Path::new(DATA).join("log")).unwrap();
     disk.restart(Restart::PowerCut);
     assert_eq!(wiped.check_data(&kept).expect_err("gone").code, &codes::DATA_GONE);
 }
 
 #[test]
-fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone() {
+fn a_wal_and_its_identity_can_only_be_used_together() {
     let ran = || {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let files = Files::new(Arc::clone(&disk), Path::new(DATA));
@@ -382,7 +382,7 @@ fn a_log_and_an_identity_that_have_run_together_run_with_no_other_and_not_alone(
 }
 
 #[test]
-fn files_that_are_spoilt_or_missing_are_named() {
+fn errors_name_corrupt_or_missing_files() {
     for (name, text) in [
         ("identity.json", "{"),
         ("identity.json", "{}"),
@@ -403,8 +403,8 @@ fn files_that_are_spoilt_or_missing_are_named() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_read_is_no_spoilt_identity() {
-    // A file where the directory should be; a user who may not read it is told the same.
+fn an_unreadable_directory_is_not_reported_as_a_corrupt_identity() {
+    // A file in place of the directory gives the same error as missing permissions.
     let files = Files::new(crate::node::Platform::real().disk, Path::new("Cargo.toml"));
     let refusal = files.read().expect_err("no directory");
     assert_eq!(refusal.code, &codes::DATA_DIR_UNUSABLE, "{refusal}");

@@ -29,12 +29,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use sha2::{Digest as _, Sha256};
 
-/// Which cluster: drawn once, when it begins.
+/// A cluster's id, chosen randomly at creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
 impl ClusterId {
-    /// From the 32 digits that it is shown as.
+    /// Parses the 32-digit display form.
     pub fn parse(text: &str) -> Option<Self> {
         let mut bytes = [0; 16];
         hex::decode_to_slice(text, &mut bytes).ok()?;
@@ -63,7 +63,7 @@ pub fn host_of(cluster: ClusterId, node: NodeId) -> String {
     format!("node-{node}.{cluster}.outlast")
 }
 
-/// The proof of an identity, as its files hold it.
+/// A node's certificates and key, as stored in its files.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NodeCredentials {
     /// The CA certificate, in PEM.
@@ -75,7 +75,7 @@ pub struct NodeCredentials {
 }
 
 impl fmt::Debug for NodeCredentials {
-    /// Without the key.
+    /// Omits the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proof").field("certificate", &self.certificate).finish_non_exhaustive()
     }
@@ -84,26 +84,26 @@ impl fmt::Debug for NodeCredentials {
 /// Why an identity cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
-    /// A text is not what it should be.
+    /// An input is malformed.
     #[error("{what}: {why}")]
     Text {
         /// The item or operation that failed.
         what: &'static str,
-        /// What the reader says.
+        /// The parser's error.
         why: String,
     },
     /// The certificate is for another node or another cluster.
     #[error("the certificate is not for {host}")]
     OtherNode {
-        /// Whom it should be for.
+        /// The expected host name.
         host: String,
     },
-    /// Keys, certificates or settings do not fit together.
+    /// Keys, certificates or settings are inconsistent.
     #[error("{what}: {why}")]
     Tls {
-        /// What was made.
+        /// The item or operation that failed.
         what: &'static str,
-        /// What the library says.
+        /// The library's error.
         why: String,
     },
 }
@@ -114,14 +114,14 @@ impl Unusable {
     }
 }
 
-/// Who this node is.
+/// This node's identity and credentials.
 #[derive(Debug)]
 pub struct Identity {
     /// Which cluster it belongs to.
     pub cluster: ClusterId,
     /// Its number in the catalog.
     pub node: NodeId,
-    /// What people call it.
+    /// Its display name.
     pub name: String,
     pub(super) ca: CertificateDer<'static>,
     pub(super) shown: renewal::Shown,
@@ -131,8 +131,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads the proof and checks that the certificate is this node's. Whether it is good now is up
-    /// to those it is shown to.
+    /// Parses the credentials and checks that the certificate names this node. Peers check its current validity.
     pub fn new(
         cluster: ClusterId,
         node: NodeId,
@@ -182,7 +181,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
     #[test]
-    fn a_clusters_id_is_read_as_it_is_shown() {
+    fn a_cluster_id_round_trips_through_its_display_form() {
         let cluster = ClusterId([0xa1; 16]);
         assert_eq!(ClusterId::parse(&cluster.to_string()), Some(cluster));
         for text in ["", "a1", &"A1".repeat(16), &"g1".repeat(16), &"é1".repeat(11)] {

@@ -26,36 +26,36 @@ use crate::peers::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 
 /// How long before expiry a certificate is renewed.
 const EARLY: Duration = Duration::from_secs(365 * 86_400);
-/// How often a node looks.
+/// The interval between expiry checks.
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
-/// How often it does so while nobody speaks with it.
+/// The interval once the certificate has expired and peers reject it.
 const HURRY: Duration = Duration::from_secs(5);
-/// The same trouble is told as often at most.
+/// The minimum interval between warnings about failed renewals.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
 /// Renews this node's certificate when it is due.
 #[derive(Debug)]
 pub struct Renewing {
-    /// Where the certificate is kept.
+    /// The node's identity files.
     pub files: Files,
-    /// Whose it is.
+    /// The node's record.
     pub kept: NodeRecord,
-    /// Who shows it.
+    /// The live identity that presents the certificate.
     pub identity: Arc<Identity>,
-    /// How others are reached.
+    /// Connects to peers.
     pub way: Connector,
-    /// What certificates are measured by.
+    /// The clock for certificate validity.
     pub clock: Arc<dyn Clock>,
 }
 
 impl Renewing {
-    /// Looks now and then for as long as it runs. `nodes`: where the others are at that moment.
+    /// Checks periodically until cancelled. `nodes` returns the peers' current addresses.
     pub async fn run(self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
         let mut told_at = None;
         loop {
             let looked = self.look(nodes()).await;
             self.tell(&metrics);
-            // There is a year for it: what does not work today is no trouble yet.
+            // Renewal starts a year early, so failures matter only near expiry.
             let is_soon = metrics.certificates.is_soon(Certificate::Node, self.clock.wall());
             let now = self.clock.monotonic();
             if let Err(why) = looked
@@ -141,7 +141,7 @@ impl Renewing {
         self.take(&answer.certificate, &key.public)
     }
 
-    /// Keeps a new certificate, and shows it from now on.
+    /// Persists a new certificate and starts presenting it.
     pub(super) fn take(&self, pem: &str, public_key: &[u8]) -> Result<(), Refusal> {
         let nonsense = |why: &str| Refusal::new(&codes::PEER_NONSENSE, format!("the new certificate {why}"));
         let new = certificate("the new certificate", pem).map_err(|why| nonsense(&why.to_string()))?;
@@ -159,7 +159,7 @@ impl Renewing {
     }
 }
 
-/// The certificate that a node shows: a new one takes its place while the node runs.
+/// The certificate that a node presents, replaceable at run time.
 #[derive(Debug, Clone)]
 pub(in crate::peers) struct Shown(Arc<Mutex<CertificateDer<'static>>>);
 
@@ -168,7 +168,7 @@ impl Shown {
         Self(Arc::new(Mutex::new(certificate)))
     }
 
-    /// The one that is shown at this moment.
+    /// The current certificate.
     pub(in crate::peers) fn now(&self) -> CertificateDer<'static> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

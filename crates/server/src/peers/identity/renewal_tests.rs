@@ -1,4 +1,4 @@
-//! Nodes whose certificates end, over real sockets: the platform's clock says when that is.
+//! Tests of certificate expiry and renewal, over real sockets with a simulated clock.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ async fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string()
 }
 
-/// A cluster of two, each with what it keeps; the first has the authority's key.
+/// The files and records of a two-node cluster. The first node has the CA key.
 async fn two(clock: &Arc<SimClock>) -> [(Files, NodeRecord); 2] {
     let (one, two) = (files(1), files(2));
     let mut first = found(&one, "a", &free_address().await, NOW, &SimEntropy::new(1)).unwrap();
@@ -88,7 +88,7 @@ async fn two(clock: &Arc<SimClock>) -> [(Files, NodeRecord); 2] {
 }
 
 #[tokio::test]
-async fn a_cluster_goes_on_whose_certificates_have_all_ended_the_authoritys_too() {
+async fn a_cluster_recovers_after_all_certificates_expire_including_the_ca() {
     let clock = Arc::new(SimClock::new(NOW));
     let [(one, first), (two, second)] = two(&clock).await;
     clock.jump_wall(NOW + YEAR * 25);
@@ -97,7 +97,7 @@ async fn a_cluster_goes_on_whose_certificates_have_all_ended_the_authoritys_too(
     assert_eq!(before.code, &codes::CERTIFICATE_ENDS, "the node with the key is down: {before}");
     let first = start(&one, &first, &clock).await;
     second.renewing.look(second.renewing.kept.nodes.clone()).await.unwrap();
-    // It is shown without another start, and kept for that.
+    // The new certificate is used without a restart, and is persisted.
     second.heard.until(|all| !all.is_empty()).await;
     let kept = two.identity(&second.renewing.kept).unwrap();
     assert_eq!(kept.shown.now(), second.identity.shown.now());
@@ -108,7 +108,7 @@ async fn a_cluster_goes_on_whose_certificates_have_all_ended_the_authoritys_too(
 }
 
 #[tokio::test]
-async fn a_certificate_is_signed_anew_in_its_last_year_and_not_for_a_node_that_was_removed() {
+async fn a_certificate_is_renewed_in_its_last_year_unless_the_node_was_removed() {
     let clock = Arc::new(SimClock::new(NOW));
     let [(one, mut first), (two, second)] = two(&clock).await;
     first.nodes.insert(NodeId(3), "127.0.0.1:1".to_owned());
@@ -134,7 +134,7 @@ async fn a_certificate_is_signed_anew_in_its_last_year_and_not_for_a_node_that_w
 }
 
 #[tokio::test]
-async fn a_certificate_that_was_signed_while_the_clock_was_years_ahead_is_signed_anew() {
+async fn a_certificate_signed_while_the_clock_was_years_ahead_is_renewed() {
     let clock = Arc::new(SimClock::new(NOW));
     let [(one, first), _] = two(&clock).await;
     for (now, ends) in [(NOW + YEAR * 10, 20), (Duration::from_secs(7_200), 20), (NOW, 10)] {
@@ -146,7 +146,7 @@ async fn a_certificate_that_was_signed_while_the_clock_was_years_ahead_is_signed
 }
 
 #[test]
-fn a_certificate_is_good_at_once_however_far_ahead_its_signers_clock_was() {
+fn a_certificate_is_valid_at_once_however_far_ahead_its_signers_clock_was() {
     for hours in [2, 6 * 24, 10 * 24] {
         let (one, clock) = (files(1), Arc::new(SimClock::new(NOW)));
         let first = found(&one, "a", "a.example:4003", NOW, &SimEntropy::new(1)).unwrap();
@@ -161,7 +161,7 @@ fn a_certificate_is_good_at_once_however_far_ahead_its_signers_clock_was() {
 }
 
 #[tokio::test]
-async fn a_new_certificate_of_another_authority_is_not_kept() {
+async fn a_renewed_certificate_from_another_ca_is_rejected() {
     let clock = Arc::new(SimClock::new(NOW));
     let [_, (two, second)] = two(&clock).await;
     let (node, key) = (start(&two, &second, &clock).await, two.own_key().unwrap());
@@ -171,7 +171,7 @@ async fn a_new_certificate_of_another_authority_is_not_kept() {
 }
 
 #[tokio::test]
-async fn who_shows_a_certificate_is_not_told_where_the_nodes_are() {
+async fn a_renewal_response_reveals_no_node_addresses() {
     let clock = Arc::new(SimClock::new(NOW));
     let [(one, first), (two, second)] = two(&clock).await;
     let running = start(&one, &first, &clock).await;

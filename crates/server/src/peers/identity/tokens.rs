@@ -20,26 +20,26 @@ use crate::peers::Refusal;
 
 const SECRET_BYTES: usize = 32;
 const CHECK_BYTES: usize = 4;
-/// Tokens that are good at once: nobody adds more nodes in a day.
+/// Maximum valid tokens, which exceeds the nodes that any cluster adds in a day.
 const TOKENS_MAX: usize = 1_000;
 const DIR: &str = "tokens";
 
-/// A token as it is passed on.
+/// A decoded join token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Where to ask, `HOST:PORT`.
+    /// The issuer's address, `HOST:PORT`.
     pub address: String,
     /// The fingerprint of the cluster's CA.
     pub fingerprint: Fingerprint,
-    /// When it is over, by the wall clock.
+    /// The wall-clock expiry time.
     pub expires: Duration,
-    /// The node that made it, which alone is told the secret.
+    /// The issuer, which is the only node that may receive the secret.
     pub(super) maker: (ClusterId, NodeId),
     pub(super) secret: [u8; SECRET_BYTES],
 }
 
 impl std::fmt::Debug for JoinToken {
-    /// Without the secret.
+    /// Omits the secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("JoinToken").field("address", &self.address).finish_non_exhaustive()
     }
@@ -63,7 +63,7 @@ struct Passed {
 }
 
 impl JoinToken {
-    /// The text that is passed on.
+    /// The token's text form.
     pub fn encode(&self) -> String {
         let (cluster, node) = self.maker;
         let passed = Passed {
@@ -79,7 +79,7 @@ impl JoinToken {
         BASE64_URL_SAFE_NO_PAD.encode(&bytes)
     }
 
-    /// From the text.
+    /// Parses the text form.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         let parsed = || {
             let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim()).ok()?;
@@ -98,7 +98,7 @@ impl JoinToken {
         })
     }
 
-    /// Whether its time is over; a clock that is wrong may be the reason.
+    /// Fails if the token has expired, which a wrong clock can also cause.
     pub(super) fn check_time(&self, now: Duration) -> Result<(), Refusal> {
         check_time(self.expires.as_secs(), now)
     }
@@ -171,10 +171,10 @@ pub fn make_for(
     let kept = files.of_a_node()?;
     files.needed_authority(&kept)?;
     let mut live = 0;
-    // Others may be making theirs at the same time.
+    // Other tokens may be created concurrently.
     for name in files.list(DIR)?.iter().filter(|name| name.ends_with(".json")) {
         let name = format!("{DIR}/{name}");
-        // What is no token any more, or half of one, goes too.
+        // Also delete corrupt or partial token files.
         match load(files, &name) {
             Ok(Some(stored)) if now.as_secs() < stored.expires => live += 1,
             Ok(_) | Err(_) => files.remove_file(&name)?,
@@ -198,13 +198,13 @@ pub fn make_for(
     Ok(token)
 }
 
-/// No token that was made here is good any more.
+/// Revokes all tokens that this node issued.
 pub(super) fn end_all(files: &Files) -> Result<(), Refusal> {
     files.empty(DIR)
 }
 
-/// Binds a token to the key of the node that shows it. The caller lets one in at a time.
-/// `replaces` is the member that the node asks to replace.
+/// Binds a token to the key of the node that presents it. The caller must serialise calls. `replaces` is the member
+/// that the node asks to replace.
 pub(super) fn use_up(
     files: &Files,
     secret: &[u8],

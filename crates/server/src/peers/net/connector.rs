@@ -83,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    /// What comes of a connection through a proxy that gives this answer, and what the proxy was asked.
+    /// Connects through a proxy that sends `answer`. Returns the result and the request that the proxy received.
     async fn connect(answer: &'static str) -> (io::Result<String>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let way = Connector::new(Some(listener.local_addr().unwrap().to_string()));
@@ -104,14 +104,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_proxy_is_asked_for_the_node_and_what_follows_its_answer_is_the_nodes() {
+    async fn the_proxy_is_asked_for_the_peer_and_bytes_after_its_response_are_preserved() {
         let (connected, asked) = connect("HTTP/1.1 200 Connected\r\nVia: x\r\n\r\nhello").await;
         assert_eq!(connected.unwrap(), "hello");
         assert_eq!(asked, "CONNECT b.example:4003 HTTP/1.1\r\nHost: b.example:4003\r\n\r\n");
     }
 
     #[tokio::test]
-    async fn a_proxy_that_refuses_or_is_none_is_named_with_what_it_said() {
+    async fn a_refusing_or_invalid_proxy_is_reported_with_its_response() {
         let refused = connect("HTTP/1.1 403 Forbidden\r\n\r\n").await.0.unwrap_err().to_string();
         assert!(refused.contains("b.example:4003") && refused.ends_with("403 Forbidden"), "{refused}");
         let ended = connect("220 mail").await.0.unwrap_err().to_string();

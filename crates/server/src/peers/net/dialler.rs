@@ -27,10 +27,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Interval between direct attempts while relayed, in multiples of `silence_max`.
 const DETOUR: u32 = 2;
-/// What the node with the higher number waits before each attempt, besides the pause.
+/// The extra delay of the node with the higher id before each attempt, in addition to the backoff.
 const YIELDED: Duration = Duration::from_millis(300);
 
-/// Runs until the node is known no more.
+/// Runs until the node leaves the peer list.
 pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Receiver<Addresses>) {
     let mut pause = Duration::ZERO;
     // The relayed session, which ends with this dialler.
@@ -78,7 +78,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
     }
 }
 
-/// Runs a session and says when it begins and ends.
+/// Runs a session and logs its start and end.
 pub(super) async fn run_session<S>(shared: &Shared, greeted: Greeted<S>)
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
@@ -118,7 +118,7 @@ async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     timeout(shared.settings.greeting_max(), greeting).await.map_err(|_| HandshakeError::Late)?
 }
 
-/// A session through a third node that hears both.
+/// Opens a session through a third node that reaches both ends.
 async fn take_detour(
     shared: &Shared,
     node: NodeId,
@@ -135,7 +135,7 @@ fn longer(pause: Duration) -> Duration {
     (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// Between half of a pause and all of it.
+/// Jitters a delay to between half and all of it.
 fn drawn(entropy: &dyn Entropy, pause: Duration) -> Duration {
     let half = pause / 2;
     let millis = u64::try_from(half.as_millis()).unwrap_or(0);
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_their_limit_and_differ() {
+    fn backoff_grows_to_its_limit_with_jitter() {
         let mut pauses = vec![PAUSE_MIN];
         while let Some(last) = pauses.last().copied().filter(|last| *last < PAUSE_MAX) {
             pauses.push(longer(last));

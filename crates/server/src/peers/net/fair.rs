@@ -10,7 +10,7 @@ use engine::limits::PAYLOAD_BYTES_MIN;
 
 use crate::transport::frame::{Call, Frame, Kind, Raft, Told};
 
-/// What a flow may say in one round.
+/// Bytes that a flow may send in one round.
 const ROUND_BYTES: u64 = 64 << 10;
 
 /// Frames that do not overtake each other.
@@ -18,15 +18,15 @@ const ROUND_BYTES: u64 = 64 << 10;
 enum Flow {
     /// Entries of one partition.
     Entries { hub: u32, partition: u32 },
-    /// All else that its replicas say: heartbeats, votes and answers.
+    /// The partition's other Raft messages: heartbeats, votes and responses.
     Consensus { hub: u32, partition: u32 },
-    /// Commands for one partition: one comes after the parts of its large values.
+    /// Commands for one partition. Each must follow the parts of its large payloads.
     Commands { hub: u32, partition: u32 },
-    /// Large answers to questions: nothing waits for them but who has asked.
+    /// Large query results, which only their caller waits for.
     Downloads,
-    /// Whether a node may serve, and what time it is.
+    /// Node leases and cluster time.
     NodeLease,
-    /// Questions, answers, work, waits and who leads: these count on each other's order.
+    /// Queries, replies, work, watches and leadership announcements, which rely on their relative order.
     Rest,
 }
 
@@ -52,11 +52,11 @@ impl Flow {
 /// A queue that shares bandwidth equally between flows.
 #[derive(Debug, Default)]
 pub(super) struct Fair {
-    /// With their bytes: by the round in which each ends, then as they came.
+    /// Frames and their sizes, ordered by finishing round and then by arrival.
     frames: BTreeMap<(u64, u64), (usize, Frame)>,
     /// Where each flow's last frame ends, in bytes from the first round on.
     ends: BTreeMap<Flow, u64>,
-    /// The latest that has begun since the queue was empty.
+    /// The latest round started since the queue was last empty.
     round: u64,
     pushed: u64,
 }
@@ -72,7 +72,7 @@ impl Fair {
 
     pub(super) fn push(&mut self, bytes: usize, frame: Frame) {
         let end = self.ends.entry(Flow::of(&frame)).or_default();
-        // Who was silent still has the round before: many long frames may end in this one.
+        // An idle flow starts in the previous round, because many large frames may finish in this one.
         let begin = (*end).max(self.round.saturating_sub(1) * ROUND_BYTES);
         *end = begin + bytes as u64;
         self.pushed += 1;
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_or_a_lease_goes_before_all_long_frames_of_others() {
+    fn heartbeats_and_leases_overtake_large_frames_of_other_flows() {
         let mut queue = Fair::default();
         for number in 0..4 {
             (1..=8).for_each(|partition| queue.push(LONG, of(partition, number)));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn short_frames_without_end_keep_a_long_one_waiting_for_as_many_bytes_as_it_has() {
+    fn endless_small_frames_delay_a_large_one_only_by_its_own_size() {
         let mut queue = Fair::default();
         queue.push(LONG, of(1, 0));
         let overtaken = (0..10_000).position(|number| {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_answer_goes_before_long_ones() {
+    fn a_small_result_overtakes_large_ones() {
         let told = |bytes: usize| Frame::from(Kind::Told(Told { call: 1, outcome: vec![0; bytes].into() }));
         let mut queue = Fair::default();
         for bytes in [LONG, LONG, 40] {

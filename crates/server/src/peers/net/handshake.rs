@@ -34,7 +34,7 @@ pub(in crate::peers) enum HandshakeError {
     Spare,
     /// The stream broke.
     Broken(io::Error),
-    /// It took too long.
+    /// The handshake timed out.
     Late,
 }
 

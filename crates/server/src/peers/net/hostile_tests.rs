@@ -1,4 +1,4 @@
-//! What somebody at the other end can do who is no node, or one gone mad: nothing that others notice.
+//! Tests that unauthenticated clients and misbehaving nodes cannot affect other sessions.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ async fn dial_with(config: Arc<ClientConfig>, to: &Node) -> TlsStream<TcpStream>
     connector.connect(tls::any_name(), stream).await.unwrap()
 }
 
-/// A session whose other end is in the test's hand.
+/// A session whose remote end the test controls.
 async fn session(world: &World, to: &Node) -> Greeted<TlsStream<TcpStream>> {
     let own = Own { identity: Arc::new(world.identity(2)), incarnation: 5, agreed: Agreed::not_yet() };
     let stream = dial(world, 2, to).await;
@@ -37,7 +37,7 @@ async fn session(world: &World, to: &Node) -> Greeted<TlsStream<TcpStream>> {
         .unwrap()
 }
 
-/// Another node is served as if nothing had been.
+/// Checks that another node is still served normally.
 async fn check_alive(world: &World, node: &Node) {
     let other = world.node(9, 99).await;
     other.know(&[(1, node.address)]);
@@ -53,7 +53,7 @@ async fn garbage_instead_of_tls_ends_the_connection() {
         stream.write_all(garbage).await.unwrap();
         stream.shutdown().await.unwrap();
         let mut rest = Vec::new();
-        // An alert or a reset, but an end.
+        // Either an alert or a reset is acceptable.
         drop(stream.read_to_end(&mut rest).await);
     }
     check_alive(&world, &node).await;
@@ -75,7 +75,7 @@ async fn garbage_instead_of_a_hello_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_frame_that_is_too_long_or_no_frame_ends_the_session() {
+async fn an_oversized_or_malformed_frame_ends_the_session() {
     let world = World::new();
     let node = world.node(1, 11).await;
     let mut too_long = BytesMut::new();
@@ -94,11 +94,11 @@ async fn a_frame_that_is_too_long_or_no_frame_ends_the_session() {
 }
 
 #[tokio::test]
-async fn a_frame_of_a_later_version_is_passed_over() {
+async fn a_frame_of_a_later_version_is_ignored() {
     let world = World::new();
     let node = world.node(1, 11).await;
     let mut greeted = session(&world, &node).await;
-    // Field 99, one byte long; then that the catalog has moved to 5.
+    // A one-byte field 99, followed by a `CatalogMoved` frame with index 5.
     let bytes = [0, 0, 0, 4, 0x9a, 0x06, 1, 0, 0, 0, 0, 4, 0x72, 2, 0x08, 5];
     greeted.stream.write_all(&bytes).await.unwrap();
     greeted.stream.flush().await.unwrap();
@@ -107,7 +107,7 @@ async fn a_frame_of_a_later_version_is_passed_over() {
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_keep_nobody_out_for_long() {
+async fn idle_connections_do_not_block_peers_for_long() {
     let world = World::new();
     let node = world.node(1, 11).await;
     let mut idle = Vec::new();
@@ -118,7 +118,7 @@ async fn connections_that_say_nothing_keep_nobody_out_for_long() {
 }
 
 #[tokio::test]
-async fn nodes_alone_are_carried_and_only_to_one_that_is_heard() {
+async fn only_nodes_are_relayed_and_only_to_a_connected_peer() {
     let world = World::new();
     let (node, other) = (world.node(1, 11).await, world.node(2, 22).await);
     node.know(&[(2, other.address), (4, other.address)]);
@@ -153,7 +153,7 @@ async fn nodes_alone_are_carried_and_only_to_one_that_is_heard() {
 #[tokio::test]
 async fn one_address_does_not_keep_the_others_out() {
     let mut world = World::new();
-    // Nobody is thrown out while the test waits.
+    // Prevent timeouts while the test waits.
     world.silence_max *= 120;
     let node = world.node(1, 11).await;
     let mut idle = Vec::new();

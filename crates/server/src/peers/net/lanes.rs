@@ -17,28 +17,28 @@ use crate::transport::frame::FRAME_BYTES_MAX;
 use crate::transport::frame::Frame;
 use crate::transport::links::Lane;
 
-/// What may wait in a lane. One frame always may, however long.
+/// A lane's limits. An empty lane accepts one frame even if it exceeds them.
 #[derive(Debug, Clone, Copy)]
 struct Capacity {
     bytes: usize,
     frames: usize,
 }
 
-/// Two of the longest entries: a leader that is that far ahead of a follower has to slow down anyway.
+/// Fits two of the largest entries. A leader that far ahead of a follower must slow down anyway.
 const URGENT: Capacity = Capacity { bytes: 64 << 20, frames: 32_768 };
-/// The sender waits for parts to be taken before it sends more.
+/// The sender waits for chunks to be acknowledged before it sends more.
 const BULK: Capacity = Capacity { bytes: 16 << 20, frames: 1_024 };
 /// Bytes that are written at once.
 const BATCH_BYTES: usize = 256 << 10;
-/// Full writes of urgent frames that go before one of the bulk, at most.
+/// Maximum full writes of urgent frames before one bulk frame is sent.
 const OVERTAKEN_MAX: u32 = 4;
 
-/// How it goes on with a session.
+/// A session's shutdown phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    /// Frames come and go.
+    /// Frames are sent and received.
     Open,
-    /// No new ones; those that wait are written, then it ends.
+    /// New frames are rejected. The session ends after writing the queued ones.
     Draining,
     /// It ends at once.
     Cut,
@@ -77,7 +77,7 @@ impl Queue {
 struct Inner {
     urgent: Queue,
     bulk: Queue,
-    /// Writes that had no room for the first of the bulk.
+    /// Writes that had no space for the next bulk frame.
     overtaken: u32,
     phase: Phase,
 }
@@ -97,7 +97,7 @@ impl Lanes {
         Self { inner: Mutex::new(inner), changed: Notify::new(), cut: Notify::new() }
     }
 
-    /// Never waits; `false`: the frame is gone.
+    /// Queues a frame without blocking. `false` if it was dropped.
     pub(super) fn push(&self, lane: Lane, frame: Frame) -> bool {
         let bytes = frame.encoded_len();
         if bytes > FRAME_BYTES_MAX {
@@ -129,13 +129,12 @@ impl Lanes {
         }
     }
 
-    /// Returns when the session is to end at once. For one task.
+    /// Waits until the session is cut. Supports only one waiting task.
     pub(super) async fn cut(&self) {
         self.cut.notified().await;
     }
 
-    /// Appends what should be written next and returns once there is something. The phase says whether
-    /// more may follow: with `Draining`, what was appended is the last.
+    /// Waits for frames and appends the next batch. Returns `Draining` if that batch is the last.
     pub(super) async fn next(&self, into: &mut BytesMut) -> Phase {
         loop {
             let phase = self.fill(into);
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_lane_refuses_and_the_other_goes_on() {
+    fn a_full_lane_rejects_frames_without_affecting_the_other() {
         let lanes = Lanes::new();
         let part = || rows(1, 1 << 20);
         let taken = (0..100).take_while(|_| lanes.push(Lane::Bulk, part())).count();
@@ -196,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_longer_than_its_lane_goes_alone_and_one_that_is_too_long_never() {
+    fn a_frame_larger_than_its_lane_is_queued_alone_unless_it_exceeds_the_frame_limit() {
         let lanes = Lanes::new();
         assert!(lanes.push(Lane::Bulk, rows(1, BULK.bytes + 1)));
         assert!(!lanes.push(Lane::Bulk, moved(1)));
@@ -204,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn bulk_gets_on_where_urgent_frames_fill_every_write() {
+    fn bulk_frames_progress_when_urgent_frames_fill_every_write() {
         let lanes = Lanes::new();
         for at in 0..3 {
             assert!(lanes.push(Lane::Bulk, rows(at, 1)));

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_trouble_is_told_once_a_minute_and_another_at_once() {
+    fn a_repeated_error_is_logged_once_a_minute_and_a_new_one_at_once() {
         let clock = Arc::new(SimClock::new(Duration::ZERO));
         let quiet = LogThrottle::new(clock.clone());
         let about = || About::Node(NodeId(2));

@@ -1,4 +1,4 @@
-//! Whom a node does not speak with, over real sockets, as both sides are told.
+//! Tests of handshake rejections over real sockets, and of the error that each side gets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ fn shown(chain: Option<&[CertificateDer<'static>]>) -> Option<CertificateDer<'st
     chain.and_then(|chain| chain.first()).cloned()
 }
 
-/// What becomes of a connection: on the dialler's side and on the listener's.
+/// The outcome of a connection on the dialler's side and on the listener's.
 async fn meet(
     (dialler, theirs): (&Own, &Arc<Table>),
     (listener, ours): (&Own, &Arc<Table>),
@@ -64,7 +64,7 @@ fn refused(trouble: &Result<Place, HandshakeError>) -> &'static Code {
     }
 }
 
-/// Both sides are told the same code.
+/// Checks that both sides get the same error code.
 async fn check_refused(dialler: &Own, listener: &Own, wanted: u64, code: &Code) {
     let (ours, theirs) = (Table::new(), Table::new());
     let (near, far) = meet((dialler, &theirs), (listener, &ours), NodeId(wanted)).await;
@@ -101,7 +101,7 @@ async fn another_node_at_the_address_is_refused() {
 }
 
 #[tokio::test]
-async fn two_processes_of_one_node_are_refused_by_whoever_meets_both() {
+async fn a_duplicate_node_identity_is_refused_by_a_peer_that_sees_both_processes() {
     let world = World::new();
     for (here, there) in [(1, 2), (2, 1)] {
         let node = own(world.identity(here), 1);
@@ -125,7 +125,7 @@ async fn two_processes_of_one_node_are_refused_by_whoever_meets_both() {
 }
 
 #[tokio::test]
-async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
+async fn the_lower_id_decides_whether_a_second_connection_replaces_the_session() {
     let world = World::new();
     let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
     let (lows, highs) = (Table::new(), Table::new());
@@ -133,7 +133,7 @@ async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
     let (at_low, at_high) = (at_low.unwrap(), at_high.unwrap());
     let (near, far) = meet((&high, &highs), (&low, &lows), NodeId(1)).await;
     assert!(matches!((near, far), (Err(HandshakeError::Spare), Err(HandshakeError::Spare))));
-    // The lower one has lost it, the higher one has not noticed yet.
+    // The lower node has lost the session, and the higher one has not noticed yet.
     drop(at_low);
     let ended = async {
         at_high.lanes.cut().await;
@@ -143,7 +143,7 @@ async fn a_second_connection_is_spare_or_takes_over_as_the_lower_number_says() {
     assert!(again.0.is_ok() && again.1.is_ok());
 }
 
-/// What a node tells another that speaks this version and no other, and what it makes of it.
+/// A node's verdict and handshake result for a peer that supports only this protocol version.
 async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<Place, HandshakeError>) {
     let (mut near, far) = tls(other, node).await;
     let certificate = shown(far.get_ref().1.peer_certificates());
@@ -164,7 +164,7 @@ async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<
 }
 
 #[tokio::test]
-async fn a_version_that_is_not_understood_is_refused_and_told_so() {
+async fn an_unsupported_version_is_refused_with_the_reason() {
     let world = World::new();
     let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
     // All nodes of its cluster know this version by now.
@@ -181,7 +181,7 @@ async fn a_version_that_is_not_understood_is_refused_and_told_so() {
 }
 
 #[tokio::test]
-async fn the_version_before_is_spoken_with_during_an_upgrade() {
+async fn the_previous_version_is_accepted_during_an_upgrade() {
     let world = World::new();
     let (low, high) = (own(world.identity(1), 1), own(world.identity(2), 1));
     for (node, other) in [(&low, &high), (&high, &low)] {
@@ -190,7 +190,7 @@ async fn the_version_before_is_spoken_with_during_an_upgrade() {
     }
 }
 
-/// What TLS alone refuses: at the latest with the first word that is heard.
+/// Checks a rejection by TLS itself, which surfaces on the first read at the latest.
 async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
     let (near, far) = sockets().await;
     let late_clock = clock();
@@ -214,7 +214,7 @@ async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
 }
 
 #[tokio::test]
-async fn a_node_of_another_authority_is_refused() {
+async fn a_node_of_another_ca_is_refused() {
     let (world, other) = (World::new(), World::new());
     let (node, stranger) = (own(world.identity(1), 1), own(other.identity(2), 1));
     check_tls(&node, &stranger, NOW, &codes::PEER_NOT_TRUSTED).await;
@@ -222,7 +222,7 @@ async fn a_node_of_another_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn a_clock_that_is_weeks_off_is_named() {
+async fn a_clock_that_is_weeks_off_is_reported() {
     let world = World::new();
     let (one, two) = (own(world.identity(1), 1), own(world.identity(2), 1));
     let weeks = Duration::from_secs(14 * 86_400);
@@ -231,7 +231,7 @@ async fn a_clock_that_is_weeks_off_is_named() {
 }
 
 #[test]
-fn a_certificate_that_has_expired_is_told_from_a_clock_that_is_behind() {
+fn an_expired_certificate_is_distinguished_from_a_clock_that_is_behind() {
     use rustls::pki_types::UnixTime;
     use rustls::{AlertDescription, CertificateError, Error};
     let told = |error: Error| match tls::trouble(std::io::Error::new(std::io::ErrorKind::InvalidData, error))

@@ -21,32 +21,32 @@ use crate::transport::frame::FRAME_BYTES_MAX;
 use crate::transport::frame::Frame;
 use crate::transport::links::{FrameHandler, Peer};
 
-/// Signs of life within the time after which silence is the end.
+/// Keepalives per failure timeout.
 const BEATS: u32 = 4;
-/// A peer that shows life and takes nothing gets so many times that long.
+/// The write timeout for a live peer that does not read, in multiples of the failure timeout.
 const STALLED: u32 = 5;
-/// A buffer that has grown beyond it for a long frame is given back.
+/// A buffer that has grown beyond this for a large frame is freed.
 const BUFFER_KEPT_MAX: usize = 1 << 20;
-/// After so many bytes others have their turn. A thread that encrypts does not look at the node's other sockets, and
-/// the runtime would let it go on for megabytes.
+/// Yield after this many bytes. A thread that encrypts does not poll the node's other sockets, and the runtime would
+/// let it run for megabytes.
 const LONG_BYTES: usize = 32 << 10;
-/// What is encrypted at once. No multiple of a page: TLS copies it behind a header of five bytes, and AMD's Zen 3 takes
-/// several times as long for a copy that moves so little within its page.
+/// Bytes encrypted at once. Deliberately not a multiple of the page size: TLS copies them behind a five-byte header,
+/// and AMD's Zen 3 copies several times slower when the page offsets are that close.
 const PIECE_BYTES: usize = 2 * LONG_BYTES - 128;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Why {
-    /// Nothing was heard for too long.
+    /// Nothing was received within the timeout.
     #[error("nothing received for {0:?}")]
     Silent(Duration),
-    /// It takes nothing.
+    /// The peer has stopped reading.
     #[error("writes blocked for {0:?}")]
     Stalled(Duration),
-    /// The other side ended it.
+    /// The peer closed the session.
     #[error("the peer closed the connection")]
     Ended,
-    /// This side did.
+    /// This node closed the session.
     #[error("this node closed the connection")]
     Closed,
     /// The stream broke.
@@ -57,7 +57,7 @@ pub(super) enum Why {
     Nonsense(#[from] prost::DecodeError),
 }
 
-/// Says that the session is lost when it goes, however it goes; its place is free only after that.
+/// Announces the session's loss on drop, before its table entry is released.
 struct Announced<'a> {
     hears: &'a dyn FrameHandler,
     place: Place,
@@ -82,7 +82,7 @@ pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     hears.connected(peer.clone());
     let announced = Announced { hears: &*hears, place };
     let (reading, writing) = tokio::io::split(stream);
-    // Ends with this one.
+    // The writer task ends with this one.
     let mut talking = JoinSet::new();
     talking.spawn(talk(writing, Arc::clone(&lanes), silence_max));
     let why = tokio::select! {
@@ -126,7 +126,7 @@ fn hear_all(incoming: &mut Incoming, hears: &dyn FrameHandler, peer: &Peer) -> R
     let _gathering = BatchGuard::begin();
     while let Some(bytes) = incoming.take()? {
         let frame = Frame::decode(bytes)?;
-        // A sign of life, or something that a later version says.
+        // Skip keepalives and frames from a later version.
         if frame.kind.is_some() {
             hears.heard(peer.node, frame);
         }
@@ -148,7 +148,7 @@ async fn talk<S: AsyncWrite>(mut writing: WriteHalf<S>, lanes: Arc<Lanes>, silen
             return why;
         }
         if phase != Phase::Open {
-            // It is closed anyway; the other side need not hear it in the words of TLS.
+            // The connection closes anyway, so the TLS shutdown is best effort.
             drop(timeout(silence_max, writing.shutdown()).await);
             return Why::Closed;
         }
@@ -159,7 +159,7 @@ async fn talk<S: AsyncWrite>(mut writing: WriteHalf<S>, lanes: Arc<Lanes>, silen
     }
 }
 
-/// Writes everything, as long as it gets on.
+/// Writes all bytes, unless progress stalls.
 async fn write<S: AsyncWrite>(
     writing: &mut WriteHalf<S>,
     mut rest: &[u8],
@@ -190,7 +190,7 @@ mod tests {
     use crate::transport::frame::{Kind, Raft};
     use crate::transport::links::Lane;
 
-    /// Keeps each write apart.
+    /// Records each write separately.
     #[derive(Clone, Default)]
     struct Writes(Arc<Mutex<Vec<Vec<u8>>>>);
 
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_heartbeats_of_many_groups_that_wait_together_leave_in_one_write() {
+    async fn queued_heartbeats_of_many_groups_share_one_write() {
         const GROUPS: u32 = 300;
         let (lanes, writes) = (Arc::new(Lanes::new()), Writes::default());
         let (_, writing) = tokio::io::split(tokio::io::join(tokio::io::empty(), writes.clone()));

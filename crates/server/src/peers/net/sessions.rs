@@ -33,57 +33,57 @@ use crate::transport::edition::Agreed;
 use crate::transport::frame::Frame;
 use crate::transport::links::{Carrier, FrameHandler, Lane, Peer};
 
-/// Connections at once that have not said who they are. More wait in the system's queue.
+/// Maximum concurrent unauthenticated connections. Further ones wait in the listen backlog.
 const STRANGERS_MAX: usize = 128;
-/// Those of one address. More are closed at once, or it could keep all nodes out.
+/// The limit per address. Further ones are closed at once, so that one address cannot lock out all nodes.
 const STRANGERS_OF_ONE_MAX: usize = 32;
 /// A handshake takes a few round trips and two signatures per side.
 const GREETING: u32 = 2;
 
-/// Where each known node is reached, `HOST:PORT`.
+/// The address of each known node, `HOST:PORT`.
 pub(super) type Addresses = BTreeMap<NodeId, String>;
 
-/// What sessions are told.
+/// Session settings.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
-    /// After how long without a word a peer is lost.
+    /// The failure timeout: a peer is lost if nothing is received for this long.
     pub silence_max: Duration,
 }
 
 impl Settings {
-    /// How long it may take until both sides have agreed.
+    /// The handshake timeout.
     pub(super) fn greeting_max(self) -> Duration {
         self.silence_max * GREETING
     }
 }
 
-/// What sessions need.
+/// The inputs for starting peer networking.
 #[derive(Debug)]
 pub struct Start {
-    /// Who this node is.
+    /// This node's identity.
     pub identity: Arc<Identity>,
-    /// Drawn for this process.
+    /// A random id of this process.
     pub incarnation: u64,
-    /// What all nodes know.
+    /// The cluster version.
     pub agreed: Agreed,
     /// Removed nodes, which are rejected from the first connection on.
     pub expelled: Vec<NodeId>,
-    /// Where other nodes come in.
+    /// Accepts inbound peer connections.
     pub listener: TcpListener,
-    /// What becomes of what is heard.
+    /// Handles session events and incoming frames.
     pub hears: Arc<dyn FrameHandler>,
     pub settings: Settings,
-    /// How others are reached.
+    /// Opens outbound connections.
     pub way: Connector,
-    /// Lets others join, where this node may.
+    /// Serves join requests, if this node may.
     pub joins: Option<Arc<Joins>>,
-    /// For certificates and pauses.
+    /// For certificate validity and delays.
     pub clock: Arc<dyn Clock>,
     /// Source of backoff jitter.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// What all tasks share.
+/// State shared by all networking tasks.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) own: Own,
@@ -94,9 +94,9 @@ pub(super) struct Shared {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) dialling: Arc<ClientConfig>,
-    /// For who is asked to carry.
+    /// TLS configuration for dialling a relay.
     pub(super) detours: Arc<ClientConfig>,
-    /// A permit for each connection that is carried for others.
+    /// One permit per connection that this node relays.
     carried: Semaphore,
     listening: Arc<ServerConfig>,
     /// TLS under the CA that a cluster recovery replaced. It only ever carries a refusal.
@@ -105,7 +105,7 @@ pub(super) struct Shared {
     pub(super) quiet: LogThrottle,
 }
 
-/// Sessions with all other nodes that are known or come by themselves.
+/// The sessions with all known or inbound peers.
 #[derive(Debug)]
 pub struct Sessions {
     shared: Arc<Shared>,
@@ -115,8 +115,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Listens from now on. Must be called within the runtime. An identity that does not fit together is
-    /// an error.
+    /// Starts listening. Must be called within the runtime. Fails if the identity is inconsistent.
     pub fn start(start: Start) -> Result<Arc<Self>, Unusable> {
         let Start {
             identity,
@@ -161,8 +160,8 @@ impl Sessions {
         Ok(Arc::new(Self { shared, known, stopping, keeping: Mutex::new(Some(keeping)) }))
     }
 
-    /// All nodes that there are and where they are reached, `HOST:PORT`; this node may be among them. A
-    /// session with one that was known and is not any more is ended.
+    /// Replaces the list of nodes and their `HOST:PORT` addresses, which may include this node. Closes sessions with
+    /// nodes that have left the list.
     pub fn know(&self, nodes: BTreeMap<NodeId, String>) {
         self.known.send_if_modified(|known| {
             let is_new = *known != nodes;
@@ -177,18 +176,18 @@ impl Sessions {
         self.shared.table.expel(node);
     }
 
-    /// With whom there is a session now.
+    /// The currently connected peers.
     pub fn peers(&self) -> Vec<Peer> {
         self.shared.table.peers()
     }
 
-    /// Takes no more frames, writes those that wait, and ends all sessions. Returns when each has been
-    /// told to be lost.
+    /// Stops accepting frames, flushes the queued ones and closes all sessions. Returns once the loss of each has been
+    /// announced.
     pub async fn stop(&self) {
         self.stopping.send_replace(true);
         let keeping = self.keeping.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(keeping) = keeping {
-            // It ends by itself, or has panicked and said so.
+            // The task exits on its own, and a panic has already been reported.
             drop(keeping.await);
         }
     }
@@ -212,7 +211,7 @@ impl Carrier for Sessions {
     }
 }
 
-/// The task that the others belong to.
+/// The task that owns all other networking tasks.
 struct Supervisor {
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
@@ -232,7 +231,7 @@ impl Supervisor {
                 Ok(()) = self.known.changed() => self.know(),
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if ended.is_err_and(|error| error.is_panic()) {
-                        // A dialler may be among those that a mistake of ours has ended.
+                        // A bug may have ended a dialler.
                         self.diallers.retain(|_, dialler| !dialler.is_finished());
                         self.know();
                     }
@@ -255,12 +254,12 @@ impl Supervisor {
                 table.vacant(peer.node).await;
             }
         };
-        // What has not gone by then is cut; each session says that it is lost when its task goes.
+        // Sessions that remain are cut. Each announces its loss when its task is dropped.
         drop(timeout(patience, drained).await);
         self.tasks.shutdown().await;
     }
 
-    /// Begins with new nodes, ends with those that are gone.
+    /// Starts diallers for new nodes, and disconnects those that have left.
     fn know(&mut self) {
         let known = self.known.borrow_and_update().clone();
         let gone: Vec<NodeId> =
@@ -298,7 +297,7 @@ async fn hear(
         }
         Ok(Met::Carried(stream)) => {
             let nodes = known.borrow().clone();
-            // Who finds no room asks another node.
+            // At the limit, the dialler tries another relay.
             let Ok(_carried) = shared.carried.try_acquire() else { return };
             drop(permit);
             if let Err(trouble) = relay::carry(&shared, stream, &nodes).await {
@@ -327,13 +326,13 @@ async fn hear(
 enum Met {
     /// Another node.
     Node(Greeted<TlsStream<TcpStream>>),
-    /// One that wants to be carried to a third.
+    /// A relay request.
     Carried(TlsStream<TcpStream>),
     /// A node that wants to join.
     Joiner(TlsStream<TcpStream>, Arc<Joins>),
 }
 
-/// Completes TLS. A node that still trusts the retired CA is refused under that CA, or it would not believe the refusal.
+/// Completes TLS. A node that still trusts the retired CA is refused under that CA, so that it can verify the refusal.
 async fn accept_tls(shared: &Shared, stream: TcpStream) -> Result<TlsStream<TcpStream>, HandshakeError> {
     let current = Arc::clone(&shared.listening);
     let Some(retired) = &shared.retired else {

@@ -1,4 +1,4 @@
-//! Sessions over real sockets: order, loss and return, one for each pair, full lanes.
+//! Tests of sessions over real sockets: ordering, reconnection, one session per pair, and full lanes.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ async fn frames_go_both_ways_in_order() {
 #[tokio::test]
 async fn a_long_frame_arrives_whole() {
     let mut world = World::new();
-    // Both nodes are on one thread, and say nothing while it encodes so much.
+    // Both nodes share one thread, so neither sends keepalives while the frame is encoded.
     world.silence_max *= 120;
     let (a, b) = pair(&world).await;
     let long = rows(5, 33 << 20);
@@ -81,7 +81,7 @@ async fn either_node_alone_can_make_the_session() {
 }
 
 #[tokio::test]
-async fn a_session_whose_connection_is_cut_is_lost_and_comes_back() {
+async fn a_cut_session_is_reported_lost_and_reconnects() {
     let world = World::new();
     let (a, b) = (world.node(1, 11).await, world.node(2, 22).await);
     let proxy = Proxy::to(b.address).await;
@@ -105,7 +105,7 @@ async fn a_session_whose_connection_is_cut_is_lost_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_peer_that_falls_silent_is_lost_on_both_sides() {
+async fn an_unresponsive_peer_times_out_on_both_sides() {
     let world = World::new();
     let (a, b) = (world.node(1, 11).await, world.node(2, 22).await);
     let proxy = Proxy::to(b.address).await;
@@ -121,7 +121,7 @@ async fn a_peer_that_falls_silent_is_lost_on_both_sides() {
 }
 
 #[tokio::test]
-async fn two_nodes_that_do_not_reach_each_other_speak_through_a_third_until_they_do() {
+async fn nodes_use_a_relay_until_a_direct_path_exists() {
     let world = World::new();
     let (a, b, c) = (world.node(1, 11).await, world.node(2, 22).await, world.node(3, 33).await);
     let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
@@ -143,7 +143,7 @@ async fn two_nodes_that_do_not_reach_each_other_speak_through_a_third_until_they
     b.know(&[(1, a.address), (3, c.address)]);
     a.connected(&b.peer, 2).await;
     b.connected(&a.peer, 2).await;
-    // Whoever carries may go now.
+    // The relay is no longer needed.
     c.sessions.stop().await;
     a.lost(&c.peer).await;
     send(&a, &b, 100);
@@ -152,7 +152,7 @@ async fn two_nodes_that_do_not_reach_each_other_speak_through_a_third_until_they
 }
 
 #[tokio::test]
-async fn a_process_that_is_started_again_is_another_peer() {
+async fn a_restarted_process_is_a_new_peer() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     b.sessions.stop().await;
@@ -165,7 +165,7 @@ async fn a_process_that_is_started_again_is_another_peer() {
 }
 
 #[tokio::test]
-async fn what_was_sent_before_a_stop_arrives() {
+async fn frames_sent_before_a_stop_are_delivered() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     for index in 0..50 {
@@ -181,7 +181,7 @@ async fn what_was_sent_before_a_stop_arrives() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_known_no_more_has_no_session() {
+async fn a_node_dropped_from_the_peer_list_has_no_session() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     b.know(&[]);
@@ -192,7 +192,7 @@ async fn a_node_that_is_known_no_more_has_no_session() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_is_kept_out() {
+async fn a_removed_node_is_rejected() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     a.sessions.expel(b.peer.node);
@@ -208,7 +208,7 @@ async fn a_node_that_was_removed_is_kept_out() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_takes_nothing_fills_its_lane_and_delays_nobody() {
+async fn a_stalled_receiver_fills_its_lane_without_delaying_others() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     let c = world.node(3, 33).await;

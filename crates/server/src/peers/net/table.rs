@@ -24,7 +24,7 @@ struct Entry {
 pub(super) struct Table {
     entries: RwLock<BTreeMap<NodeId, Entry>>,
     expelled: RwLock<BTreeSet<NodeId>>,
-    /// Processes beside which another of the same node runs, and counts.
+    /// Processes that are rejected because another process holds the same node identity.
     twins: RwLock<BTreeSet<Peer>>,
     /// Nodes that an injected fault keeps out.
     severed: RwLock<BTreeSet<NodeId>>,
@@ -32,18 +32,18 @@ pub(super) struct Table {
     ended: watch::Sender<u64>,
 }
 
-/// Why a place was not given.
+/// Why a session slot could not be claimed.
 #[derive(Debug)]
 pub(super) enum Occupied {
     /// There is a session with this process.
     Same(Gone),
     /// A relayed session with this process exists, and the new connection is direct.
     Detour(Gone),
-    /// There is one with another process of the node, of this incarnation.
+    /// A session exists with another process of the node, which has this incarnation.
     Other(u64),
 }
 
-/// The end of some session.
+/// Signals the end of any session.
 #[derive(Debug)]
 pub(super) struct Gone(watch::Receiver<u64>);
 
@@ -55,7 +55,7 @@ impl Gone {
     }
 }
 
-/// A session's place, given back when dropped.
+/// A session's slot, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) peer: Peer,
@@ -83,7 +83,7 @@ impl Table {
         })
     }
 
-    /// The place of a session with this process, if there is none with its node.
+    /// Claims the session slot for this process, unless its node already has a session.
     pub(super) fn claim(self: &Arc<Self>, peer: &Peer, is_detour: bool) -> Result<Place, Occupied> {
         let gone = Gone(self.ended.subscribe());
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
@@ -104,7 +104,7 @@ impl Table {
         Ok(Place { peer: peer.clone(), lanes, table: Arc::clone(self) })
     }
 
-    /// Which process of a node there is a session with.
+    /// The incarnation of the node's connected process.
     pub(super) fn incarnation(&self, node: NodeId) -> Option<u64> {
         self.read().get(&node).map(|entry| entry.incarnation)
     }
@@ -134,39 +134,37 @@ impl Table {
         drop(ended.wait_for(|_| self.incarnation(node).is_none()).await.map(drop));
     }
 
-    /// Puts a frame into a session's lane; `false`: there is none, or no room.
+    /// Queues a frame. `false` if there is no session or the lane is full.
     pub(super) fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool {
         self.read().get(&to).is_some_and(|entry| entry.lanes.push(lane, frame))
     }
 
-    /// Keeps a node out from now on.
+    /// Rejects a node from now on.
     pub(super) fn expel(&self, node: NodeId) {
         self.expelled.write().unwrap_or_else(PoisonError::into_inner).insert(node);
         self.cut(node);
     }
 
-    /// Whether a node is kept out.
     pub(super) fn is_expelled(&self, node: NodeId) -> bool {
         self.expelled.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
-    /// The first of those of which this holds.
+    /// The first expelled node that matches.
     pub(super) fn find_expelled(&self, is_it: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         self.expelled.read().unwrap_or_else(PoisonError::into_inner).iter().copied().find(|node| is_it(*node))
     }
 
-    /// Keeps these processes out, and no others.
+    /// Replaces the set of rejected processes.
     pub(super) fn refuse(&self, peers: BTreeSet<Peer>) {
         *self.twins.write().unwrap_or_else(PoisonError::into_inner) = peers;
         self.peers().iter().filter(|peer| self.is_refused(peer)).for_each(|peer| self.cut(peer.node));
     }
 
-    /// Whether a process is kept out.
     pub(super) fn is_refused(&self, peer: &Peer) -> bool {
         self.twins.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
     }
 
-    /// Keeps these nodes out, and no others.
+    /// Replaces the set of nodes cut off by fault injection.
     pub(super) fn sever(&self, nodes: BTreeSet<NodeId>) {
         self.severed.write().unwrap_or_else(PoisonError::into_inner).clone_from(&nodes);
         nodes.into_iter().for_each(|node| self.cut(node));
@@ -183,14 +181,14 @@ impl Table {
         }
     }
 
-    /// Ends all sessions when what waits has been written.
+    /// Ends all sessions after their queued frames are written.
     pub(super) fn drain(&self) {
         for entry in self.read().values() {
             entry.lanes.advance(Phase::Draining);
         }
     }
 
-    /// With whom there is a session.
+    /// The connected peers.
     pub(super) fn peers(&self) -> Vec<Peer> {
         let peer = |(node, entry): (&NodeId, &Entry)| Peer { node: *node, incarnation: entry.incarnation };
         self.read().iter().map(peer).collect()

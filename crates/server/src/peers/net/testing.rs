@@ -1,7 +1,6 @@
-//! What tests of sessions share: a cluster's authority, nodes on loopback, what they heard, and a wire
-//! that can be cut.
+//! Session test fixtures: a cluster CA, loopback nodes, event recorders, and a proxy that can cut connections.
 //!
-//! Not here: what is tested. Waiting is for a state, with a deadline.
+//! Every wait is for a state, with a deadline.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,13 +25,13 @@ pub(in crate::peers) const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// A test that waits that long has failed.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A part of rows of about this size.
+/// A snapshot chunk of about this size.
 pub(super) fn rows(part: u32, bytes: usize) -> Frame {
     let row = Row { key: Bytes::new(), value: vec![7; bytes].into() };
     Kind::Rows(Rows { part, rows: vec![row], ..Rows::default() }).into()
 }
 
-/// What a node heard, in order.
+/// An event that a node received.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::peers) enum Said {
     Connected(Peer),
@@ -49,7 +48,7 @@ impl Heard {
         self.0.send_modify(|all| all.push(said));
     }
 
-    /// All, once it is as wanted.
+    /// Returns all events once they satisfy `wanted`.
     pub(in crate::peers) async fn until(&self, wanted: impl Fn(&[Said]) -> bool) -> Vec<Said> {
         let mut all = self.0.subscribe();
         let waiting = all.wait_for(|all| wanted(all));
@@ -57,7 +56,7 @@ impl Heard {
         found.unwrap_or_else(|_| panic!("still {:?}", self.events())).expect("the sender is here").clone()
     }
 
-    /// What was said without the frames.
+    /// The events other than frames.
     pub(super) fn events(&self) -> Vec<Said> {
         self.0.borrow().iter().filter(|said| !matches!(said, Said::Heard(..))).cloned().collect()
     }
@@ -81,11 +80,11 @@ impl FrameHandler for Heard {
     }
 }
 
-/// A cluster that can be joined without asking.
+/// A cluster that issues identities without the join protocol.
 pub(super) struct World {
     pub(super) cluster: ClusterId,
     authority: CertificateAuthority,
-    /// Of the nodes that begin from now on.
+    /// The failure timeout of nodes started from now on.
     pub(super) silence_max: Duration,
 }
 
@@ -144,7 +143,7 @@ impl Node {
         self.sessions.know(nodes.iter().map(|(node, at)| (NodeId(*node), at.to_string())).collect());
     }
 
-    /// Until there have been this many sessions with a peer.
+    /// Waits until there have been this many sessions with a peer.
     pub(super) async fn connected(&self, peer: &Peer, times: usize) {
         let wanted = Said::Connected(peer.clone());
         self.heard.until(|all| all.iter().filter(|said| **said == wanted).count() >= times).await;
@@ -160,13 +159,13 @@ impl Node {
 pub(super) enum Wire {
     /// Bytes pass.
     Whole,
-    /// They stay where they are, and nobody is told.
+    /// Bytes are held, and connections stay open.
     Mute,
     /// Connections are closed; new ones may come.
     Cut,
 }
 
-/// Stands between two nodes.
+/// A TCP proxy between two nodes.
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     pub(super) wire: watch::Sender<Wire>,
@@ -190,7 +189,7 @@ impl Proxy {
         Self { address, wire }
     }
 
-    /// Closes what is open and lets new connections pass.
+    /// Closes open connections and allows new ones.
     pub(super) fn cut(&self) {
         self.wire.send_replace(Wire::Cut);
         self.wire.send_replace(Wire::Whole);
@@ -207,7 +206,7 @@ async fn pass(
         let wire_now = *wire.borrow_and_update();
         tokio::select! {
             biased;
-            // Any change ends what was open, but for being mute.
+            // Any change except muting closes open connections.
             changed = wire.changed() => if changed.is_err() || *wire.borrow() != Wire::Mute { return },
             read = from.read(&mut buffer), if wire_now == Wire::Whole => match read {
                 Ok(length) if length > 0 => if to.write_all(&buffer[..length]).await.is_err() { return },

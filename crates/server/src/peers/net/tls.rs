@@ -26,16 +26,16 @@ use crate::peers::Refusal;
 use crate::peers::identity::renewal::Shown;
 use crate::peers::identity::{Fingerprint, Identity, Unusable};
 
-/// What a session is asked for with, in the words of ALPN.
+/// The ALPN protocol of a peer session.
 pub(super) const SESSION: &[u8] = b"outlast-session";
-/// What a node asks for that wants to be carried to another one.
+/// The ALPN protocol of a relay request.
 pub(super) const DETOUR: &[u8] = b"outlast-detour";
-/// What those ask for who are no node yet.
+/// The ALPN protocol of a join request.
 pub(in crate::peers) const JOIN: &[u8] = b"outlast-join";
 /// Probes and joins that are authenticated by the bootstrap secret.
 pub(super) const BOOTSTRAP: &[u8] = b"outlast-bootstrap";
 
-/// The clock that certificates are measured by.
+/// The clock for certificate validity.
 #[derive(Debug)]
 pub struct Wall(pub Arc<dyn Clock>);
 
@@ -45,7 +45,7 @@ impl TimeProvider for Wall {
     }
 }
 
-/// What the listener does. Whether there was a certificate is asked later: those who join have none.
+/// TLS for the listener. The presence of a client certificate is checked later, because joining nodes have none.
 pub(in crate::peers) fn listening(
     identity: &Identity,
     clock: Arc<dyn Clock>,
@@ -67,7 +67,7 @@ pub(in crate::peers) fn listening(
     Ok(Arc::new(config))
 }
 
-/// What a dialler does.
+/// TLS for a dialler.
 pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
     let provider = Arc::new(ring::default_provider());
     let trust = Trust::Authority(roots(&identity.ca)?);
@@ -95,7 +95,7 @@ pub(super) fn expects_other_ca(hello: &ClientHello<'_>, identity: &Identity) -> 
     offers(SESSION) && !offers(&ca_tag(identity))
 }
 
-/// What a dialler does who wants to be carried.
+/// TLS for dialling a relay.
 pub(super) fn detours(dialling: &ClientConfig) -> Arc<ClientConfig> {
     let mut config = dialling.clone();
     config.alpn_protocols = vec![DETOUR.to_vec()];
@@ -270,8 +270,8 @@ impl ServerCertVerifier for OfCluster {
     }
 }
 
-/// What a failure of the stream means. One of TLS is a refusal, ours or theirs; with TLS 1.3 a dialler
-/// hears that its certificate was refused only when it reads.
+/// Classifies a stream error. A TLS error is a rejection by either side. With TLS 1.3, a dialler learns that its
+/// certificate was rejected only when it reads.
 pub(in crate::peers) fn trouble(error: io::Error) -> HandshakeError {
     use rustls::Error as Tls;
     if error.kind() == io::ErrorKind::InvalidData && error.get_ref().is_some_and(|inner| !inner.is::<Tls>()) {
@@ -286,7 +286,7 @@ pub(in crate::peers) fn trouble(error: io::Error) -> HandshakeError {
     }
 }
 
-/// The other side showed no certificate.
+/// The error for a peer that presented no certificate.
 pub(super) fn no_certificate() -> Refusal {
     Refusal::new(&codes::PEER_NOT_TRUSTED, "the peer presented no certificate")
 }
@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_joins_does_not_take_a_certificate_for_clients_for_a_nodes() {
+    fn a_joining_node_rejects_a_listener_certificate_as_a_node_certificate() {
         use rustls::pki_types::pem::PemObject as _;
 
         use crate::peers::identity::ClusterId;

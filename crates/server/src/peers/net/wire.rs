@@ -10,21 +10,21 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Size limit of a handshake message, which holds only short names and texts.
 pub(in crate::peers) const GREETING_BYTES_MAX: usize = 8 << 10;
-/// What is asked of the stream at once.
+/// Bytes requested per read.
 const READ_BYTES: usize = 64 << 10;
-/// A length is only a claim: no more memory than this is taken before its bytes come.
+/// The length prefix is untrusted, so at most this much is allocated ahead of the data.
 const TRUSTED_BYTES_MAX: usize = 1 << 20;
 const LENGTH_BYTES: usize = 4;
 
-/// The version that this program speaks.
+/// This binary's protocol version.
 pub(in crate::peers) const PROTOCOL: u32 = engine::catalog::EDITION;
-/// The oldest one that it still understands.
+/// The oldest protocol version that it supports.
 pub(in crate::peers) const PROTOCOL_OLDEST: u32 = engine::catalog::EDITION_OLDEST;
 
 /// The first message of each side.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Hello {
-    /// The version it speaks.
+    /// The sender's protocol version.
     #[prost(uint32, tag = "1")]
     pub protocol: u32,
     /// The oldest version it understands.
@@ -41,7 +41,7 @@ pub(super) struct Hello {
     /// The version of the program.
     #[prost(string, tag = "6")]
     pub version: String,
-    /// What people call it.
+    /// The node's display name.
     #[prost(string, tag = "7")]
     pub name: String,
     /// Set by the dialler if the connection is relayed.
@@ -64,10 +64,10 @@ pub(super) struct Relay {
 /// The second message of each side.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Verdict {
-    /// Why not, as a code of the register; empty: agreed.
+    /// The error code; empty if the connection is accepted.
     #[prost(string, tag = "1")]
     pub code: String,
-    /// Why not, in words.
+    /// The error message.
     #[prost(string, tag = "2")]
     pub text: String,
     /// There is a session already: this connection is not needed.
@@ -82,7 +82,7 @@ pub(super) fn put(message: &impl Message, bytes: usize, into: &mut BytesMut) {
     message.encode_raw(into);
 }
 
-/// Appends a sign of life.
+/// Appends a keepalive.
 pub(super) fn put_sign_of_life(into: &mut BytesMut) {
     into.put_u32(0);
 }
@@ -98,7 +98,7 @@ pub(in crate::peers) async fn say(
     to.flush().await
 }
 
-/// Messages that come over a stream.
+/// Decodes messages from a stream.
 #[derive(Debug)]
 pub(in crate::peers) struct Incoming {
     buffer: BytesMut,
@@ -106,17 +106,16 @@ pub(in crate::peers) struct Incoming {
 }
 
 impl Incoming {
-    /// Refuses longer ones.
+    /// Rejects messages larger than `bytes_max`.
     pub(in crate::peers) fn new(bytes_max: usize) -> Self {
         Self { buffer: BytesMut::new(), bytes_max }
     }
 
-    /// Another limit from now on.
     pub(super) fn set_bytes_max(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
     }
 
-    /// Takes what the stream has; how many bytes, 0 if it has ended. Nothing is lost if the future is dropped.
+    /// Reads available bytes and returns their number, or 0 at the end of the stream. Cancel-safe.
     pub(in crate::peers) async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
         let lacking = self.length().filter(|length| *length > READ_BYTES).and_then(|length| {
             length.saturating_add(LENGTH_BYTES).checked_sub(self.buffer.len()).filter(|bytes| *bytes > 0)
@@ -132,14 +131,14 @@ impl Incoming {
         from.read_buf(&mut self.buffer).await
     }
 
-    /// Of the next message, as far as that is known.
+    /// The next message's length, if its prefix has arrived.
     fn length(&self) -> Option<usize> {
         let head = self.buffer.first_chunk::<LENGTH_BYTES>()?;
         Some(usize::try_from(u32::from_be_bytes(*head)).unwrap_or(usize::MAX))
     }
 
-    /// The next message, if it has come to its end; in memory of its own, so that a short piece of it
-    /// that is kept does not keep more. A length beyond the limit is `InvalidData`.
+    /// The next complete message. It has its own allocation, so that a retained slice pins no other data. A length
+    /// beyond the limit is `InvalidData`.
     pub(super) fn take(&mut self) -> io::Result<Option<Bytes>> {
         let Some(length) = self.length() else { return Ok(None) };
         if length > self.bytes_max {
@@ -178,7 +177,7 @@ mod tests {
     use crate::transport::frame::FRAME_BYTES_MAX;
 
     #[test]
-    fn messages_are_taken_however_they_are_cut() {
+    fn messages_are_decoded_however_the_stream_is_split() {
         let verdict = Verdict { code: "a".to_owned(), text: "b".repeat(300), spare: true };
         let mut bytes = BytesMut::new();
         put_sign_of_life(&mut bytes);
@@ -208,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_great_length_alone_takes_little_memory() {
+    async fn a_large_length_prefix_alone_allocates_little_memory() {
         let mut incoming = Incoming::new(FRAME_BYTES_MAX);
         let claim = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
         assert!(incoming.hear::<Verdict>(&mut &claim[..]).await.is_err());

@@ -69,7 +69,7 @@ enum Call {
     /// Ended instances.
     Ended,
     Purge,
-    /// One of those that are purged by their age.
+    /// Reads one of the instances that are purged by age.
     Instance,
     /// Submits the report with this number.
     Report(u64),
@@ -88,12 +88,12 @@ enum Call {
 pub struct AuxiliaryWorkloads {
     drawn: &'static [AuxiliaryOp],
     random: SimEntropy,
-    /// When there are no more rounds.
+    /// When the rounds stop.
     until: Micros,
     calls: BTreeMap<u64, Call>,
     next: u64,
     holders: singletons::Holders,
-    /// The number of the newest report that the catalog is known to have taken.
+    /// The number of the newest report that the catalog is known to have accepted.
     noted: u64,
     /// The cluster version.
     edition: u32,
@@ -181,7 +181,7 @@ impl World {
         self.queue.push(at, SimEvent::Question { to, partition, question, committed, asker });
     }
 
-    /// A request that may come twice.
+    /// Sends a request, sometimes twice.
     fn errand_request(&mut self, partition: PartitionId, request: &Request, call: Option<Call>) {
         let asker = call.map_or(Asker::Onlooker, |call| self.errands.asker(call));
         for _ in 0..=u8::from(self.errands.random.chance(400)) {

@@ -29,7 +29,7 @@ impl World {
         self.errand_request(CATALOG, &request, Some(Call::Report(sequence)));
     }
 
-    /// The catalog has taken a report, or refused it.
+    /// Handles the catalog's acceptance or rejection of a report.
     pub(super) fn reported(&mut self, number: u64, is_taken: bool) {
         if number < self.errands.noted {
             self.marks.reach("report of health overtaken");

@@ -22,10 +22,10 @@ use crate::cluster::queue::Asker;
 use crate::program;
 use crate::violation::{Violation, require};
 
-/// The ids, and their programs: one ends at once, one runs for longer than it is kept, one fails each time.
+/// The ids and their programs. One ends at once, one outlasts the retention period, and one always fails.
 const OLD: &[(&str, &str)] = &[("old-quick", "a1"), ("old-slow", "t400 a1"), ("old-long", "t1100"), FRAIL];
 const FRAIL: (&str, &str) = ("old-frail", "r");
-/// For how long they are kept.
+/// Their retention period.
 const KEEP: Duration = Duration::from_secs(1);
 /// Retention of all other instances, longer than any clock error.
 const KEEP_OTHERS: Duration = Duration::from_secs(24 * 60 * 60);
@@ -128,7 +128,7 @@ impl World {
         );
     }
 
-    /// Sent once, with an execution of its own: one that came again after a purge would run again.
+    /// Sends a start once, with a unique execution id. A duplicate that arrived after a purge would run again.
     fn begin_old(&mut self, partition: PartitionId, command: impl FnOnce(String) -> Command) {
         let Some((at, to)) = self.errand_way(partition, 100) else { return };
         let execution = format!("{:032x}", self.errands.number());

@@ -18,7 +18,7 @@ use crate::cluster::World;
 use crate::cluster::process::Setup;
 use crate::violation::{Violation, require};
 
-/// The first edition that understands all of a command.
+/// The lowest cluster version that fully understands a command.
 fn since(command: &Command) -> u32 {
     if matches!(command, Command::CompleteTurns(_)) {
         5

@@ -27,7 +27,7 @@ use crate::rows::Loaded;
 const INVALID_ENTITY: &str = "InvalidEntity";
 const INVALID_SECTION: &str = "InvalidCriticalSection";
 
-/// Why a turn's list cannot be done for what it asks of entities, if so.
+/// Why a turn's entity actions are invalid, if they are.
 pub(in crate::partition::apply) fn refusal(
     edition: u32,
     instance: &Instance,
@@ -91,7 +91,7 @@ fn canonical(edition: u32, text: Option<&String>) -> String {
     target(edition, text).map_or_else(|_| String::new(), |id| id.as_str().to_owned())
 }
 
-/// The entities to lock: each once, in the one order in which all lock.
+/// The entities to lock, deduplicated and in the global lock order.
 fn lock_set(edition: u32, request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDetails> {
     let parsed = request.lock_set.iter().map(|id| target(edition, Some(id)).map(|id| id.as_str().to_owned()));
     let entities: BTreeSet<String> = parsed.collect::<Result<_, _>>()?;
@@ -107,7 +107,7 @@ fn lock_set(edition: u32, request: &EntityLockRequested) -> Result<BTreeSet<Stri
     Ok(entities)
 }
 
-/// Does what an orchestration asks of an entity, and gives the event that confirms it.
+/// Executes an entity action and returns its confirmation event.
 pub(in crate::partition::apply) fn perform(
     state: &mut State,
     instance: &mut Instance,
@@ -147,7 +147,7 @@ fn send_signal(state: &mut State, signal: &EntityOperationSignaled) -> Loaded<()
     state.send(id.as_instance(), message)
 }
 
-/// The call as it is recorded: with the execution that is to be answered, which not all SDKs name.
+/// Sends a call and returns its recorded form. That names the execution to reply to, which some SDKs omit.
 fn send_call(
     state: &mut State,
     instance: &mut Instance,
@@ -190,7 +190,7 @@ fn record_reply(state: &mut State, instance: &mut Instance, outcome: EventKind) 
     state.push_inbox(instance, Addressee::Execution, &outcome)
 }
 
-/// An entity answers. The answer to an execution that is over is dropped.
+/// Receives an entity's reply. A reply to an ended execution is dropped.
 pub(in crate::partition::apply) fn receive_reply(state: &mut State, message: &EntityReplied) -> Loaded<()> {
     let instance = state.instance_named(&message.instance)?.filter(|instance| !instance.is_ended());
     let any = mutants::active(mutants::REPLY_TO_OLD_EXECUTION);
@@ -268,7 +268,7 @@ fn release_one(state: &mut State, instance: &mut Instance, unlock: &EntityUnlock
     locking::unlock(state, &entity, &section)
 }
 
-/// Gives back whatever the execution holds or waits for: its section is over.
+/// Ends the execution's critical section, releasing its held and requested locks.
 pub(in crate::partition::apply) fn release_section(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     let Some(open) = instance.row.section.take() else { return Ok(()) };
     if mutants::active(mutants::LOCK_KEPT_AFTER_THE_END) {
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_critical_section_locks_its_last_entity_and_fails_with_the_next() {
+    fn a_lock_set_succeeds_at_the_limit_and_fails_above_it() {
         let locked = |count: usize| {
             let ids = (0..count).map(|number| format!("@counter@{number}"));
             lock_set(

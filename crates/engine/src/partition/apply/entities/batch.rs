@@ -20,8 +20,8 @@ use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_opera
 use crate::partition::state::entities::{AnsweredBatch, Entity};
 use crate::rows::Loaded;
 
-/// The first edition in which an entity's start may replace a finished instance. The sender alone
-/// asks: once it knows of the edition, so does every node that may have the receiver.
+/// First edition in which a start by an entity may replace a finished instance. Only the sender checks it: once it uses
+/// the edition, every node that may host the receiver supports it.
 const REPLACING_SINCE: u32 = 4;
 
 pub(in crate::partition::apply) fn complete(
@@ -55,13 +55,13 @@ pub(in crate::partition::apply) fn complete(
     let id = entity.id.clone();
     state.settle(entity)?;
     if state.entity(&id)?.is_none() {
-        // The row that tells a repeat from a stale answer has gone with the entity.
+        // The row that distinguishes a duplicate from a stale result was deleted with the entity.
         state.remember(&answer_of(command), None, &Reply::Unchanged)?;
     }
     Ok(Reply::Done)
 }
 
-/// Names an answer, for as long as a client's request is remembered.
+/// Identifies a batch result during the client request deduplication window.
 fn answer_of(command: &CompleteEntityBatch) -> RequestId {
     let CompleteEntityBatch { entity, execution, epoch, turn, .. } = command;
     let source = format!("batch {entity} {execution} {}.{}", epoch.lease, epoch.term);
@@ -77,7 +77,7 @@ fn is_current(state: &State, entity: &Entity, command: &CompleteEntityBatch) -> 
         && u32::try_from(command.results.len()).is_ok_and(|count| count <= command.delivered)
 }
 
-/// Takes what was done, and answers those who wait for it.
+/// Dequeues the completed operations and replies to their callers.
 fn take(state: &mut State, entity: &mut Entity, command: &CompleteEntityBatch) -> Loaded<()> {
     let count = u32::try_from(command.results.len()).unwrap_or(u32::MAX);
     let done = state.take_operations(entity, count)?;
@@ -112,7 +112,7 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
                 StartDetached { instance, execution, replaces_finished, ..StartDetached::clone(start) };
             state.send(&target, MessageBody::StartDetached(start))
         }
-        // An action of a later version: nothing happens, on every replica alike.
+        // Every replica ignores an action of a later version.
         None => Ok(()),
     }
 }
@@ -143,7 +143,7 @@ pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkE
     Ok(Reply::Done)
 }
 
-/// Goes on passing over cancelled lock requests, or failing the calls that wait for a stuck entity.
+/// Continues skipping cancelled lock requests, or failing the pending calls of a stuck entity.
 pub(in crate::partition::apply) fn advance(state: &mut State, command: &AdvanceEntity) -> Loaded<()> {
     let Some(mut entity) = state.entity_named(&command.entity)? else { return Ok(()) };
     if entity.row.sifting {
@@ -155,8 +155,7 @@ pub(in crate::partition::apply) fn advance(state: &mut State, command: &AdvanceE
     state.settle(entity)
 }
 
-/// Fails a page of the calls that the holder of a stuck entity's lock has made, whether it holds it
-/// still or not. True: there may be more.
+/// Fails a page of the calls made by a stuck entity's current or former lock holder. Returns whether more may remain.
 fn fail_calls_ahead(state: &mut State, entity: &mut Entity) -> Loaded<bool> {
     let callers = state.take_calls_ahead(entity, limits::CASCADE_ROWS_MAX)?;
     let reason = entity.row.stuck.clone().unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::partition::command::{CancelLocks, LockEntities, MessageBody, Section,
 use crate::partition::state::State;
 use crate::rows::Loaded;
 
-/// A request arrives at its next entity, or on the way there.
+/// Handles a lock request at its next entity, or relays it there.
 pub(in crate::partition::apply) fn receive_request(state: &mut State, request: &LockEntities) -> Loaded<()> {
     if let Some(request) = request.relayed() {
         return state.send_lock_request(request);
@@ -31,7 +31,7 @@ fn target(request: &LockEntities) -> Option<EntityId> {
     EntityId::parse(entity).ok()
 }
 
-/// A cancellation arrives at its next entity, or on the way there.
+/// Handles a cancellation at its next entity, or relays it there.
 pub(in crate::partition::apply) fn receive_cancellation(
     state: &mut State,
     message: &CancelLocks,
@@ -60,7 +60,7 @@ pub(super) fn cancel(state: &mut State, request: LockEntities) -> Loaded<()> {
     }
 }
 
-/// A section gives a lock back.
+/// Handles an unlock by a critical section.
 pub(in crate::partition::apply) fn receive_unlock(state: &mut State, message: &UnlockEntity) -> Loaded<()> {
     let Some(mut entity) = state.entity_named(&message.entity)? else { return Ok(()) };
     if state.release_lock(&mut entity, &message.section)? {
@@ -69,7 +69,7 @@ pub(in crate::partition::apply) fn receive_unlock(state: &mut State, message: &U
     Ok(())
 }
 
-/// Sends a lock back.
+/// Sends an unlock message.
 pub(super) fn unlock(state: &mut State, entity: &str, section: &Section) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(entity) else { return Ok(()) };
     let message = UnlockEntity { entity: entity.to_owned(), section: section.clone() };

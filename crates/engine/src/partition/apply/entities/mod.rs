@@ -33,7 +33,7 @@ use crate::time::Timestamp;
 const MAILBOX_FULL: &str = "EntityMailboxFull";
 const STUCK: &str = "EntityStuck";
 
-/// Whether an operation found a place.
+/// Whether an operation was accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Arrival {
     Waits,
@@ -62,7 +62,7 @@ pub(super) fn receive(state: &mut State, operation: &EntityOperation) -> Loaded<
     }
 }
 
-/// Puts an operation into its entity's mailbox, or keeps it until its time.
+/// Queues an operation in its entity's mailbox, or stores it until it is due.
 fn arrive(state: &mut State, operation: &EntityOperation, length_max: u32) -> Loaded<Arrival> {
     let Ok(id) = EntityId::parse_in(state.edition, &operation.entity) else { return Ok(Arrival::Waits) };
     if let Some(due) = due(&operation.event).filter(|due| *due > state.at) {
@@ -88,7 +88,7 @@ fn due(event: &HistoryEvent) -> Option<Timestamp> {
     signaled.scheduled_time.map(Timestamp::from)
 }
 
-/// Delivers a page of the operations whose time has come. True: there are more.
+/// Delivers a page of due operations. Returns whether more remain.
 pub(super) fn deliver_due(state: &mut State, after_now: Timestamp) -> Loaded<bool> {
     let due = state.due_operations(after_now, limits::CASCADE_ROWS_MAX)?;
     state.each(&due, |state, (key, row)| {
@@ -102,7 +102,7 @@ fn failed(kind: &str, message: String) -> OperationResult {
     OperationResult { output: None, failure: Some(FailureDetails::new(kind, message)) }
 }
 
-/// Tells a caller what came of its call.
+/// Sends the result of a call to its caller.
 fn reply(state: &mut State, caller: &Caller, mut result: OperationResult) -> Loaded<()> {
     let Ok(target) = InstanceId::parse(&caller.instance) else { return Ok(()) };
     if let Some(failure) = &mut result.failure {
@@ -117,7 +117,7 @@ fn reply(state: &mut State, caller: &Caller, mut result: OperationResult) -> Loa
     state.send(&target, MessageBody::EntityReplied(replied))
 }
 
-/// An entity or a schedule starts an orchestration; one that runs under its id goes on undisturbed.
+/// Starts an orchestration for an entity or a schedule. A running instance with that id is unaffected.
 pub(super) fn start_detached(state: &mut State, message: &StartDetached) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(&message.instance) else { return Ok(()) };
     if EntityId::is_meant(id.as_str()) {

@@ -15,8 +15,8 @@ pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEnt
     })
 }
 
-/// What waits finds the entity without a state. A batch that is out is handed out again, or it would
-/// bring the old state back.
+/// Deletes the state, so that queued operations find none. A batch in flight is dispatched again, or it would restore
+/// the old state.
 pub(in crate::partition::apply) fn delete(state: &mut State, command: &DeleteEntity) -> Loaded<Reply> {
     let found = state.entity_named(&command.entity)?.filter(|entity| entity.row.state_bytes.is_some());
     let Some(mut entity) = found else { return Ok(Reply::Purged { count: 0 }) };
@@ -66,7 +66,7 @@ mod tests {
 
     const ENTITY: &str = "@counter@a";
 
-    /// An entity in whose mailbox so many wait, of which only the last chunk is looked at.
+    /// An entity with `length` queued items. Only the last chunk is read.
     fn waiting(length: u32) -> WorkingSet {
         let mut rows = WorkingSet::new();
         let id = EntityId::trusted(ENTITY);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mailbox_takes_its_last_signal_and_refuses_the_next() {
+    fn a_mailbox_accepts_signals_up_to_its_limit() {
         let EntityOperation { entity, event } =
             operation(EventKind::EntityOperationSignaled(EntityOperationSignaled::default()));
         let command = SignalEntity { entity, request: None, event };
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_finds_no_room_is_answered_and_a_signal_from_inside_always_finds_some() {
+    fn a_full_mailbox_fails_calls_but_accepts_internal_signals() {
         let call = operation(EventKind::EntityOperationCalled(EntityOperationCalled {
             parent_instance_id: Some("a".to_owned()),
             parent_execution_id: Some("e".to_owned()),

@@ -38,7 +38,7 @@ pub(super) fn apply(state: &mut State, command: &Rewind) -> Loaded<Reply> {
     Ok(rewound.map_or_else(Reply::Refused, |()| Reply::Done))
 }
 
-/// About how many bytes are written for its children: a row and a message for each, which both name their parent.
+/// Estimates the bytes written for the children: a row and a message each, both of which name the parent.
 fn for_children(instance: &Instance, reason: Option<&str>) -> u64 {
     let row = &instance.row;
     let parent = instance.id.as_str().len() + row.name.len() + row.version().len();
@@ -46,7 +46,7 @@ fn for_children(instance: &Instance, reason: Option<&str>) -> u64 {
     each.saturating_mul(row.children.into())
 }
 
-/// `Err`: it cannot be, and nothing has changed.
+/// Returns a refusal, and changes nothing, if the instance cannot be rewound.
 fn rewind(
     state: &mut State,
     mut instance: Instance,
@@ -86,7 +86,7 @@ fn rewind(
     Ok(Ok(()))
 }
 
-/// The events that had come when it failed, and that no worker has seen.
+/// Takes the events that arrived before the failure but that no worker has seen.
 fn take_unread(history: &mut History) -> Vec<HistoryEvent> {
     let unread = history.extract_if(.., |(audience, event)| {
         *audience == Audience::People && matches!(event.kind, Some(EventKind::EventRaised(_)))
@@ -94,7 +94,7 @@ fn take_unread(history: &mut History) -> Vec<HistoryEvent> {
     unread.map(|(_, event)| event).collect()
 }
 
-/// Another execution, and another life: what the old ones left is still being swept.
+/// Starts a new execution and incarnation, because the old ones' rows are still being swept.
 fn begin_again(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     let input = state.text(instance, Value::Input)?;
     let custom_status = state.text(instance, Value::CustomStatus)?;
@@ -133,7 +133,7 @@ fn write_history(
     state.append_history(instance, addition)
 }
 
-/// Keeps the child with its parent, for a purge to find; `created`: and waits for it again.
+/// Keeps the child linked to its parent, so that a purge finds it. With `created`, also awaits it again.
 fn await_child(
     state: &mut State,
     instance: &mut Instance,
@@ -182,7 +182,7 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
         Status::Failed(_) => {
             match rewind(state, child.clone(), message.reason.as_deref(), Passed::IfTheCause)? {
                 Ok(()) => Ok(()),
-                // From its beginning it would do everything again that it has done.
+                // Restarting the child would repeat all of its work.
                 Err(_) => {
                     let failure = state.failure(&child)?;
                     state.store(&mut child)?;
@@ -203,7 +203,7 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
     }
 }
 
-/// Whether a child was begun by this step of its parent, or by a retry of it. An older one has only had the id.
+/// Whether this step of the parent, or a retry of it, started the child. An older child merely has the same id.
 fn is_asked_for(child: &Instance, step: &Parent) -> bool {
     let place = |parent: &Parent| (parent.index, parent.ordinal);
     child.row.parent.as_ref().is_some_and(|own| own.instance == step.instance && place(own) >= place(step))

@@ -11,38 +11,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::unfail::{History, Name, Reading, Role, Step, StepStatus, role};
 use crate::event::EventKind;
 
-/// What the attempts of one step have in common: the number, where the SDK keeps that, the name and the input.
+/// Groups the attempts of one step: the action id if the SDK preserves it, the name and the input.
 type Alike<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
 
-/// Failures of a history, by their places.
+/// Failures, by their position in the history.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
-    /// Another attempt has followed these, whatever their turns show: an earlier rewind may have taken it out of one.
+    /// Failures that were retried, whatever their turns show. An earlier rewind may have removed the retry from a turn.
     pub(super) retried: BTreeSet<usize>,
-    /// None has followed these, and their turns asked only for the retries of others.
+    /// Final failures whose turns only scheduled retries of other steps.
     pub(super) last_beside: BTreeSet<usize>,
-    /// Where the first attempt was asked for, of each step's last failure.
+    /// Maps each step's final failure to the position of its first attempt.
     pub(super) first_asked: BTreeMap<usize, usize>,
 }
 
-/// What a turn has asked for and met.
+/// A turn's actions and the failures that it received.
 #[derive(Debug, Default)]
 struct Turn {
     timers: usize,
     fired: usize,
-    /// Failures that another attempt has followed.
+    /// Failures that were retried.
     retried: usize,
-    /// The places of those that none has.
+    /// Positions of the failures that were not.
     last: Vec<usize>,
     /// New attempts after a failure in this turn, and after one in an earlier turn.
     at_once: usize,
     waited: usize,
-    /// It asked for something that is no retry, or met a failure that may be of one of several steps.
+    /// The turn has an action that is not a retry, or a failure that could belong to several steps.
     is_unclear: bool,
 }
 
 impl Turn {
-    /// An attempt that neither a failure of its own nor a timer has brought about may follow from another's failure.
+    /// An attempt explained by neither its own failure nor a timer may be a reaction to another step's failure.
     fn has_only_retries(&self) -> bool {
         let are_delays = self.timers == 0 || self.timers + self.at_once == self.retried;
         !self.is_unclear && are_delays && self.waited <= self.fired
@@ -53,7 +53,7 @@ impl Turn {
 pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     let turn_of = |at: usize| reading.turns.partition_point(|begins| *begins <= at).saturating_sub(1);
     let mut turns: BTreeMap<usize, Turn> = BTreeMap::new();
-    // By the place of each later attempt: the turn in which the one before it failed.
+    // Maps each retry's position to the turn in which the previous attempt failed.
     let mut again = BTreeMap::new();
     let mut found = Retries::default();
     for attempts in attempts(history, reading).values() {
@@ -93,7 +93,7 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     Retries { last_beside: turns.into_values().flat_map(|turn| turn.last).collect(), ..found }
 }
 
-/// The activities and children that ask for the same, in their order.
+/// Groups activities and children with identical requests, in order.
 fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<Alike<'a>, Vec<&'a Step>> {
     let alike = |step: &'a Step| {
         let (_, event) = history.get(step.asked)?;

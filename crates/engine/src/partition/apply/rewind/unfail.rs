@@ -16,17 +16,17 @@ use crate::partition::effect::Refusal;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::Audience;
 
-/// By so many characters a failure's text is known again in another's, which may be cut short.
+/// Length of the prefix by which a failure message is recognised inside another, which may be truncated.
 const QUOTED_CHARS: usize = 100;
 
-/// A history as people see it.
+/// A history including its display-only events.
 pub(super) type History = Vec<(Audience, HistoryEvent)>;
 
 /// The part of a failed history that a rewind retains.
 #[derive(Debug)]
 pub(super) struct RewoundHistory {
     pub(super) history: History,
-    /// The children to wait for again, by their place among the execution's children.
+    /// The children to await again, by their index among the execution's children.
     pub(super) awaited: BTreeMap<usize, SubOrchestrationInstanceCreated>,
 }
 
@@ -35,16 +35,16 @@ pub(super) struct RewoundHistory {
 /// permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passed {
-    /// Where its own failure quotes one of them, and none of those that go in any case; but not those that had come
-    /// before that one was asked for.
+    /// Only if the orchestration's own failure quotes one of them, and none that is removed anyway. Failures from
+    /// before the quoted step was scheduled are kept.
     IfTheCause,
-    /// A person says so.
+    /// Always, at the caller's request.
     All,
-    /// As until edition 3: where it quotes any that it met in silence, or a rewind was in vain.
+    /// The rule through edition 3: if it quotes any failure that caused no action, or an earlier rewind did not help.
     IfSuspected,
 }
 
-/// What a step is called by its outcome.
+/// The id by which a result refers to its step.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) enum Name<'a> {
     Activity(i32),
@@ -53,17 +53,17 @@ pub(in super::super) enum Name<'a> {
     Call(&'a str),
 }
 
-/// What an event is to the steps of its orchestration.
+/// An event's role in the steps of its orchestration.
 #[derive(Debug)]
 pub(in super::super) enum Role<'a> {
     TurnBegins,
     Asks(Name<'a>),
     Succeeds(Name<'a>),
     Fails(Name<'a>, Option<&'a FailureDetails>),
-    /// Asks for something that has no outcome.
+    /// An action that has no result.
     Says,
     Ends(Option<&'a FailureDetails>),
-    /// Comes from outside, or is for people.
+    /// An external or display-only event.
     Other,
 }
 
@@ -109,12 +109,12 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
     }
 }
 
-/// How a step stands at the end of the history.
+/// A step's state at the end of the history.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum StepStatus {
     Open,
     Succeeded,
-    /// By the event at this place, which is in this turn.
+    /// Holds the position and turn of the failure event.
     Failed {
         at: usize,
         turn: usize,
@@ -123,32 +123,32 @@ pub(super) enum StepStatus {
 
 #[derive(Debug)]
 pub(super) struct Step {
-    /// The place of the event that asks for it.
+    /// The position of the scheduling event.
     pub(super) asked: usize,
-    /// Its place among the execution's children; `None` where it is no child, or never became one.
+    /// Its index among the execution's children; `None` if it is not a child or was never created.
     child: Option<usize>,
     pub(super) standing: StepStatus,
 }
 
-/// A history that has been read once: its steps and turns.
+/// The steps and turns parsed from a history.
 #[derive(Debug, Default)]
 pub(super) struct Reading {
     pub(super) steps: Vec<Step>,
-    /// The place where each turn begins.
+    /// The start position of each turn.
     pub(super) turns: Vec<usize>,
-    /// Turns in which something was asked for.
+    /// Turns that have actions.
     pub(super) asking: BTreeSet<usize>,
     retries: Retries,
 }
 
 impl Reading {
-    /// Whether the failure at this place, in this turn, was met in silence or at the end.
+    /// Whether the failure at this position and turn caused no action, or arrived in the final turn.
     fn is_unanswered(&self, at: usize, turn: usize) -> bool {
         let is_silent = !self.asking.contains(&turn) && !self.retries.retried.contains(&at);
         turn + 1 >= self.turns.len() || is_silent || self.retries.last_beside.contains(&at)
     }
 
-    /// Whether something was asked for in this turn or a later one, before that of the end.
+    /// Whether this turn or a later one has actions, excluding the final turn.
     fn is_passed(&self, turn: usize, asked_last: usize) -> bool {
         turn < asked_last || (turn + 1 < self.turns.len() && self.asking.contains(&turn))
     }
@@ -156,7 +156,7 @@ impl Reading {
 
 fn read(history: &History, children: &[ChildRow]) -> Reading {
     let mut reading = Reading::default();
-    // Two steps may be open under one name: an outcome is then the older one's.
+    // If two open steps share an id, a result belongs to the older one.
     let mut open: BTreeMap<Name, VecDeque<usize>> = BTreeMap::new();
     let mut next_child = 0;
     for (at, (_, event)) in history.iter().enumerate() {
@@ -192,7 +192,7 @@ fn close(reading: &mut Reading, step: Option<usize>, standing: StepStatus) {
     }
 }
 
-/// Children are listed in the order in which they were asked for; what never became one is not.
+/// Children are listed in scheduling order, omitting those that were never created.
 fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Option<usize> {
     let Some(EventKind::SubOrchestrationInstanceCreated(created)) = &event.kind else { return None };
     let is_meant = |row: &ChildRow| row.child == created.instance_id && row.parent.task == event.event_id;
@@ -220,7 +220,7 @@ pub(super) fn unfail(
     for step in &reading.steps {
         let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
         if matches!((step.standing, asked), (StepStatus::Open, Some(EventKind::EntityOperationCalled(_)))) {
-            // The entity does it all the same, and would do it twice.
+            // The entity still executes the call, and would execute it twice.
             return Err(Refusal::UsedEntities);
         }
         let again = match step.standing {
@@ -245,7 +245,7 @@ pub(super) fn unfail(
     }
     for (at, (_, event)) in history.iter().enumerate() {
         let of_the_end = at > last_at && matches!(role(event), Role::Asks(_) | Role::Says);
-        // It failed before it came to this, and a replay would not.
+        // The orchestration failed before it reached the termination, but a replay would reach it.
         let is_outrun =
             passed != Passed::IfSuspected && matches!(event.kind, Some(EventKind::ExecutionTerminated(_)));
         if of_the_end || is_outrun || matches!(role(event), Role::Ends(_)) {
@@ -262,13 +262,13 @@ pub(super) fn unfail(
 }
 
 impl Passed {
-    /// The place from which on they go, if any do. `asked_last`: the last turn, before that of the end, in which
-    /// something was asked for.
+    /// The position from which such failures are removed, if any are. `asked_last` is the last turn with actions before
+    /// the final one.
     fn go_from(self, history: &History, reading: &Reading, asked_last: usize) -> Option<usize> {
         let last = reading.turns.len().saturating_sub(1);
         let own = history.last().and_then(|(_, event)| failure(event));
         let quoted = |met: BTreeMap<String, usize>| {
-            // Every text has the empty one in it.
+            // An empty quote would match every message.
             let quotes = met.iter().map(|(quote, asked)| (quote.as_str(), *asked));
             let quotes = quotes.filter(|(quote, _)| !quote.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
@@ -281,14 +281,14 @@ impl Passed {
                 || was_rewound_in_vain(history, reading))
             .then_some(0),
             Self::IfTheCause if quoted(met(&|turn| !reading.is_passed(turn, asked_last))).is_some() => None,
-            // What had failed before the cause was asked for may have been caught at an earlier join.
+            // A failure from before the cause was scheduled may have been caught at an earlier join.
             Self::IfTheCause => quoted(met(&|turn| reading.is_passed(turn, asked_last))),
         }
     }
 }
 
-/// How the texts of the failures begin that it met in these turns, in silence or at its end; each with the place at
-/// which the last step that failed so was first asked for.
+/// Message prefixes of the selected turns' failures that caused no action or arrived in the final turn. Each maps to
+/// the position of the first attempt of the last step that failed with it.
 fn unanswered(
     history: &History,
     reading: &Reading,
@@ -308,18 +308,18 @@ fn unanswered(
     latest
 }
 
-/// A quote among others, which are in the order of their texts.
+/// An entry in a list of quotes sorted by text.
 struct Quote<'a> {
     text: &'a str,
-    /// The longest other with which it begins.
+    /// The longest other quote that is a prefix of this one.
     begins_with: Option<usize>,
-    /// The least place of it and of all with which it begins.
+    /// The lowest position among this quote and its prefixes.
     place: usize,
 }
 
-/// The least place of the quotes that any text has in it. Goes through the texts once.
+/// The lowest position among the quotes that occur in any text. Makes one pass over the texts.
 fn first_quoted<'a>(texts: impl Iterator<Item = &'a str>, mut placed: Vec<(&str, usize)>) -> Option<usize> {
-    // Whatever begins a text begins the last quote that is not greater, too.
+    // A quote that is a prefix of the text is also a prefix of the last quote that is not greater than it.
     let longest = |quotes: &[Quote], text: &str| {
         let last = quotes.partition_point(|quote| quote.text <= text).checked_sub(1);
         let mut shorter = std::iter::successors(last, |at| quotes.get(*at)?.begins_with);
@@ -335,7 +335,7 @@ fn first_quoted<'a>(texts: impl Iterator<Item = &'a str>, mut placed: Vec<(&str,
     rests.filter_map(|rest| Some(longest(&quotes, rest)?.1)).min()
 }
 
-/// Whether it has failed in its first turn after a rewind.
+/// Whether the instance failed in its first turn after a rewind.
 fn was_rewound_in_vain(history: &History, reading: &Reading) -> bool {
     let before = reading.turns.last().and_then(|last| history.get(last.checked_sub(1)?));
     before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))
@@ -348,7 +348,7 @@ fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
     }
 }
 
-/// Locks were given to others when the orchestration failed.
+/// Whether the events leave locks held. These were released when the orchestration failed.
 fn holds_locks<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> bool {
     let mut held = BTreeSet::new();
     for event in events {
@@ -365,7 +365,7 @@ fn holds_locks<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> bool {
     !held.is_empty()
 }
 
-/// The beginnings of turns of which nothing else stays.
+/// The start events of turns that retain no other event.
 fn empty_turns(history: &History, turns: &[usize], gone: &BTreeSet<usize>) -> BTreeSet<usize> {
     let ends = turns.iter().skip(1).copied().chain([history.len()]);
     let is_empty = |from: usize, to: usize| {
@@ -380,7 +380,7 @@ fn empty_turns(history: &History, turns: &[usize], gone: &BTreeSet<usize>) -> BT
 #[cfg(test)]
 mod tests {
     #[test]
-    fn quotes_are_found_as_if_each_were_looked_for() {
+    fn first_quoted_matches_a_naive_search() {
         let words = ["", "a", "ab", "abc", "b", "bä", "ä", "cab"];
         for text in ["", "c", "ac", "cabd", "xbäx", "ä"] {
             for chosen in 0..1_u32 << words.len() {

@@ -18,8 +18,8 @@ use crate::partition::state::queue::Look;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
-/// The first edition in which further pages of cancelled requests are left to entries of their own,
-/// however many messages for the entity one entry has.
+/// The first edition in which an entry skips at most one page of an entity's cancelled requests, however many messages
+/// it has for that entity. Follow-up entries skip the rest.
 const ONE_PAGE_SINCE: u32 = 4;
 
 /// A lock that is held.
@@ -34,7 +34,7 @@ pub(crate) struct Lock {
     pub(crate) term: u64,
 }
 
-/// Finds locked entities.
+/// An index entry for a locked entity.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct LockedRow {
     #[prost(message, required, tag = "1")]
@@ -43,7 +43,7 @@ pub(crate) struct LockedRow {
 
 impl Row for LockedRow {}
 
-/// A request that still counts.
+/// A live lock request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct LockRequestRow {
     #[prost(message, required, tag = "1")]
@@ -66,14 +66,14 @@ impl Entity {
 }
 
 impl State<'_> {
-    /// Lets a lock request wait for its turn.
+    /// Queues a lock request.
     pub(crate) fn push_lock_request(&mut self, entity: &mut Entity, request: LockEntities) -> Loaded<()> {
         let row = LockRequestRow { section: request.section.clone(), since: self.at.into() };
         self.tx.put(keys::lock_request(entity.row.number, &request.section), &row)?;
         self.push_mail(entity, &MailKind::Lock(request))
     }
 
-    /// A request does not wait here any more. False where it was cancelled before, or never came.
+    /// Marks a request as no longer waiting. Returns `false` if it was already cancelled or never arrived.
     pub(crate) fn end_lock_request(&mut self, entity: &Entity, section: &Section) -> Loaded<bool> {
         let key = keys::lock_request(entity.row.number, section);
         let waits = self.tx.bytes(&key)?.is_some();
@@ -81,7 +81,7 @@ impl State<'_> {
         Ok(waits)
     }
 
-    /// Gives a lock back. False where this section does not hold it.
+    /// Releases a lock. Returns `false` if this section does not hold it.
     pub(crate) fn release_lock(&mut self, entity: &mut Entity, section: &Section) -> Loaded<bool> {
         if !entity.is_held_for(section) {
             return Ok(false);
@@ -92,7 +92,7 @@ impl State<'_> {
         Ok(true)
     }
 
-    /// Gives a free entity to the lock request that is first in its mailbox, if one is.
+    /// Grants an unlocked entity to the lock request at the head of its mailbox, if any.
     pub(super) fn hand_on_lock(&mut self, entity: &mut Entity) -> Loaded<()> {
         self.lose_lock_by_mistake(entity)?;
         if entity.row.advancing && self.edition >= ONE_PAGE_SINCE {
@@ -119,8 +119,8 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Asks whether a page of the requests that are first still count: one that was cancelled is seldom alone, and each
-    /// that is missed begins the entry again.
+    /// Prefetches the rows of the first page of lock requests. Cancellations tend to come in groups, and each miss
+    /// restarts the entry.
     fn want_lock_requests(&self, entity: &Entity) -> Loaded<()> {
         let mut wanted = Vec::new();
         entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| {

@@ -25,7 +25,7 @@ use crate::partition::state::queue::{Look, Queue, QueueChunk};
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Transaction};
 
-/// One thing that waits.
+/// A mailbox item.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Mail {
     #[prost(oneof = "MailKind", tags = "1, 2")]
@@ -56,7 +56,7 @@ impl MailKind {
         Bytes::from(Mail { kind: Some(self.clone()) }.encode_to_vec())
     }
 
-    /// Whether all items of a stored chunk are mail.
+    /// Validates all items of a stored chunk.
     pub(crate) fn check(chunk: &QueueChunk) -> Result<(), String> {
         chunk.items.iter().try_for_each(|item| match Self::try_read(item.clone())? {
             Self::Operation(event) => {
@@ -67,7 +67,7 @@ impl MailKind {
     }
 }
 
-/// Who waits for an operation's result.
+/// The recipient of an operation's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) instance: String,
@@ -75,7 +75,7 @@ pub(crate) struct Caller {
     pub(crate) request: String,
 }
 
-/// An operation of a mailbox, to be looked into.
+/// Decodes a queued operation.
 pub(crate) fn read_operation(event: Bytes) -> HistoryEvent {
     HistoryEvent::decode(event).expect("mail is decoded once when loaded and comes from encode otherwise")
 }
@@ -99,7 +99,7 @@ impl Entity {
         Queue { room: keys::MAILBOX, number: self.row.ahead_number, owner: self.id.as_str() }
     }
 
-    /// Looks at the operations that may be handed out, in order.
+    /// Visits the operations that may be dispatched, in order.
     pub(crate) fn look_at_operations(
         &self,
         tx: &Transaction,
@@ -125,7 +125,7 @@ impl Entity {
 }
 
 impl State<'_> {
-    /// Puts mail last: behind its own if it comes from the lock's holder, else behind everybody's.
+    /// Appends an item to `ahead` if it comes from the lock holder, otherwise to `waiting`.
     pub(crate) fn push_mail(&mut self, entity: &mut Entity, mail: &MailKind) -> Loaded<()> {
         let ahead = match mail {
             MailKind::Operation(event) => {
@@ -143,7 +143,7 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Puts mail last of what goes before all that waits.
+    /// Appends an item to the `ahead` queue.
     pub(crate) fn push_ahead(&mut self, entity: &mut Entity, mail: &MailKind) -> Loaded<()> {
         let mut head = entity.row.ahead.unwrap_or_default();
         self.push_back(&entity.ahead_queue(), &mut head, &mail.to_item())?;
@@ -172,8 +172,8 @@ impl State<'_> {
         Ok(operations)
     }
 
-    /// Takes at most `count` of the calls that are ahead. They are before all signals there: only a
-    /// holder's calls go ahead, and nobody gets the lock while anything is ahead.
+    /// Dequeues at most `count` calls from `ahead`. They precede all signals there, because only a holder's calls enter
+    /// it, and no lock is granted until it is empty.
     pub(crate) fn take_calls_ahead(&mut self, entity: &mut Entity, count: usize) -> Loaded<Vec<Caller>> {
         let mut callers = Vec::new();
         entity.ahead_queue().look(&self.tx, entity.row.ahead, |item| {
@@ -186,7 +186,7 @@ impl State<'_> {
         Ok(callers)
     }
 
-    /// Takes the first `count` operations out.
+    /// Dequeues the first `count` operations.
     pub(crate) fn take_operations(&mut self, entity: &mut Entity, count: u32) -> Loaded<Vec<Bytes>> {
         let from_ahead = count.min(length(entity.row.ahead));
         let mut taken = Vec::new();
@@ -207,7 +207,7 @@ impl State<'_> {
         Ok(taken.into_iter().filter_map(operation).collect())
     }
 
-    /// Puts operations first, in order, before all that waits.
+    /// Puts operations back at the front of the mailbox, in order.
     pub(crate) fn put_operations_back(&mut self, entity: &mut Entity, events: Vec<Bytes>) -> Loaded<()> {
         let items = events.into_iter().map(|event| MailKind::Operation(event).to_item()).collect();
         if entity.row.lock.is_some() || length(entity.row.ahead) > 0 {
@@ -240,7 +240,7 @@ impl State<'_> {
         Ok(!is_wanted && self.take_lock_request(entity)?.is_some())
     }
 
-    /// Takes the first of what waits, if it is a lock request.
+    /// Dequeues the first waiting item if it is a lock request.
     pub(crate) fn take_lock_request(&mut self, entity: &mut Entity) -> Loaded<Option<LockEntities>> {
         let Some(request) = self.first_lock_request(entity)? else { return Ok(None) };
         let mut head = entity.row.waiting.unwrap_or_default();

@@ -24,13 +24,13 @@ use crate::rows::{Loaded, Row};
 #[expect(clippy::struct_excessive_bools, reason = "two cascades, each under way or not")]
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct EntityRow {
-    /// Names the rows of this life: state, mailbox, lock requests. Invariant: never used before.
+    /// Keys this incarnation's state, mailbox and lock requests. Invariant: never reused.
     #[prost(uint64, tag = "1")]
     pub(crate) number: u64,
-    /// Names the queue of what the lock's holder asked for. Invariant: never used before.
+    /// Keys the `ahead` queue. Invariant: never reused.
     #[prost(uint64, tag = "2")]
     pub(crate) ahead_number: u64,
-    /// 32 hex digits; another in each life.
+    /// 32 hex digits, different in each incarnation.
     #[prost(string, tag = "3")]
     pub(crate) execution: String,
     #[prost(message, optional, tag = "4")]
@@ -38,14 +38,14 @@ pub(crate) struct EntityRow {
     /// The batch that is due next, from 1.
     #[prost(uint64, tag = "5")]
     pub(crate) turn: u64,
-    /// Tells a repeat of the last accepted answer from a stale one.
+    /// Distinguishes a duplicate of the last accepted result from a stale one.
     #[prost(message, optional, tag = "6")]
     pub(crate) answered: Option<AnsweredBatch>,
-    /// What waits, lock requests too. Invariant: of an unlocked entity that is not advancing and has
-    /// nothing ahead, the first is no lock request.
+    /// Queued operations and lock requests. Invariant: the head is not a lock request if the entity is unlocked, is not
+    /// advancing and has nothing in `ahead`.
     #[prost(message, optional, tag = "7")]
     pub(crate) waiting: Option<QueueHead>,
-    /// What the lock's holder asked for: goes before all that waits.
+    /// The lock holder's operations, which precede `waiting`.
     #[prost(message, optional, tag = "8")]
     pub(crate) ahead: Option<QueueHead>,
     #[prost(message, optional, tag = "9")]
@@ -53,20 +53,20 @@ pub(crate) struct EntityRow {
     /// Bytes of the state, which is in a row of its own; absent: it has none.
     #[prost(uint32, optional, tag = "10")]
     pub(crate) state_bytes: Option<u32>,
-    /// Why no worker can take its batch; held until it is resumed.
+    /// Why no worker can run its batch. The entity is stuck until it is resumed.
     #[prost(string, optional, tag = "11")]
     pub(crate) stuck: Option<String>,
-    /// Cancelled lock requests at the head are still to be passed over.
+    /// Cancelled lock requests at the head remain to be skipped.
     #[prost(bool, tag = "12")]
     pub(crate) advancing: bool,
-    /// Calls are still to be failed: of a locked entity only its holder's. Invariant: it is stuck.
+    /// Calls remain to be failed; only the holder's if the entity is locked. Invariant: implies `stuck`.
     #[prost(bool, tag = "13")]
     pub(crate) sifting: bool,
 }
 
 impl Row for EntityRow {}
 
-/// The token of the last accepted answer.
+/// The token of the last accepted result.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct AnsweredBatch {
     #[prost(uint64, tag = "1")]
@@ -91,24 +91,24 @@ pub(crate) struct Entity {
 }
 
 impl Entity {
-    /// How much waits.
+    /// The number of queued items.
     pub(crate) fn backlog(&self) -> u32 {
         length(self.row.ahead).saturating_add(length(self.row.waiting))
     }
 
-    /// A batch can be handed out now.
+    /// Whether a batch is ready for dispatch.
     pub(crate) fn has_batch(&self) -> bool {
         let row = &self.row;
         let ready = if row.lock.is_some() { length(row.ahead) } else { self.backlog() };
         ready > 0 && row.stuck.is_none() && !row.advancing
     }
 
-    /// A cascade over its mailbox has not ended.
+    /// Whether a paged pass over its mailbox is unfinished.
     pub(crate) fn goes_on(&self) -> bool {
         self.row.advancing || self.row.sifting
     }
 
-    /// Nothing is left of it.
+    /// Whether the entity is empty and can be removed.
     fn is_over(&self) -> bool {
         self.row.state_bytes.is_none() && self.row.lock.is_none() && self.backlog() == 0
     }
@@ -119,7 +119,7 @@ pub(crate) fn length(queue: Option<QueueHead>) -> u32 {
 }
 
 impl State<'_> {
-    /// Loads an entity; `None` where there is none of this id.
+    /// Loads an entity, if it exists.
     pub(crate) fn entity(&self, id: &EntityId) -> Loaded<Option<Entity>> {
         Ok(self.tx.get(&keys::entity(id))?.map(|row| Entity { id: id.clone(), row }))
     }
@@ -129,7 +129,7 @@ impl State<'_> {
         EntityId::parse(text).map_or(Ok(None), |id| self.entity(&id))
     }
 
-    /// The entity, which begins to be where it is not; nothing is stored yet.
+    /// Loads the entity, or creates one without storing it yet.
     pub(crate) fn entity_or_new(&mut self, id: &EntityId) -> Loaded<Entity> {
         if let Some(entity) = self.entity(id)? {
             return Ok(entity);
@@ -146,8 +146,8 @@ impl State<'_> {
         Ok(Entity { id: id.clone(), row })
     }
 
-    /// Closes a change of the entity: hands its lock on, stores it or removes it where nothing is
-    /// left of it, and offers its batch if there is one.
+    /// Finishes a change: grants the lock to the next waiter, stores the entity or removes it if empty, and offers its
+    /// batch if there is one.
     pub(crate) fn settle(&mut self, mut entity: Entity) -> Loaded<()> {
         self.hand_on_lock(&mut entity)?;
         let key = keys::entity(&entity.id);

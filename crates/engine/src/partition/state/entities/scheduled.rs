@@ -35,7 +35,7 @@ impl State<'_> {
         Ok(self.tx.range(&range)?.into_iter().map(|(key, row)| (key, decode(&row))).collect())
     }
 
-    /// When the first operation is due that is due at `from` or later.
+    /// The earliest due time at or after `from`.
     pub(crate) fn next_due_operation(&self, from: Timestamp) -> Loaded<Option<Timestamp>> {
         let room = KeyBuilder::room(keys::SCHEDULED);
         let range = Range { from: room.clone().time(from).key(), to: room.end(), limit: 1 };

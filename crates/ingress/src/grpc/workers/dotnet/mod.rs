@@ -21,7 +21,7 @@ use prost::encoding::{
 use serde::Deserialize;
 use server::observe::rfc3339;
 
-/// What the events are called. One for later has its time behind it, as its data has.
+/// Event names. A scheduled request appends its due time, which its data also contains.
 const REQUEST: &str = "op";
 const REQUEST_LATER: &str = "op@";
 const RELEASE: &str = "release";
@@ -34,7 +34,7 @@ const CHUNK_EVENTS: u32 = 1;
 /// `HistoryEvent`'s `entityOperationCalled`, `entityLockRequested` and `entityUnlockSent`.
 const UNREADABLE: [u32; 3] = [24, 27, 29];
 
-/// An event's data. One that releases a lock has only the id.
+/// An event's data. A lock release has only the id.
 #[derive(Deserialize)]
 struct Data {
     /// `None`: a request for locks.
@@ -54,7 +54,7 @@ struct Locked {
     key: String,
 }
 
-/// The entity message that an event stands for, if it stands for one.
+/// The entity message that an event encodes, if any.
 pub(super) fn message(event: &SendEvent) -> Option<ActionKind> {
     let target = &event.instance.as_ref()?.instance_id;
     if !EntityId::is_meant(target) {
@@ -111,18 +111,18 @@ fn request(data: Data, target_instance_id: Option<String>) -> Option<EntityMessa
     })
 }
 
-/// An encoded `WorkItem` as these workers read it.
+/// Adapts an encoded `WorkItem` for .NET workers.
 pub(in crate::grpc) fn work_item(item: Bytes) -> Bytes {
     let turn = |turn: &[u8]| with_fields(turn, TURN_PAST, as_sent);
     with_fields(&item, WORK_ITEM_TURN, turn).map_or(item, Bytes::from)
 }
 
-/// An encoded `HistoryChunk` as these workers read it.
+/// Adapts an encoded `HistoryChunk` for .NET workers.
 pub(in crate::grpc) fn chunk(chunk: Bytes) -> Bytes {
     with_fields(&chunk, CHUNK_EVENTS, as_sent).map_or(chunk, Bytes::from)
 }
 
-/// The event that a worker sent, in place of what it became; `None`: it reads this one as it is.
+/// Converts an entity event back to the event that the worker sent. `None` if it needs no conversion.
 fn as_sent(event: &[u8]) -> Option<Vec<u8>> {
     kind_in(event).filter(|(kind, _)| UNREADABLE.contains(kind))?;
     let HistoryEvent { event_id, timestamp, kind } = HistoryEvent::decode(event).ok()?;
@@ -140,7 +140,7 @@ fn as_sent(event: &[u8]) -> Option<Vec<u8>> {
     Some(HistoryEvent { event_id, timestamp, kind }.encode_to_vec())
 }
 
-/// A message in which `change` has changed fields of a number, the rest copied; `None`: there was nothing to change.
+/// Applies `change` to the fields with this number and copies the rest. `None` if nothing changed.
 fn with_fields(message: &[u8], number: u32, change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
     let (mut out, mut copied, mut rest) = (Vec::new(), 0, message);
     while !rest.is_empty() {

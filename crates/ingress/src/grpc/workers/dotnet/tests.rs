@@ -1,4 +1,4 @@
-//! Tests of the two forms in which .NET's orchestrations speak of entities, with messages as its SDK writes them.
+//! Tests both forms of the .NET entity protocol, with messages as its SDK writes them.
 
 use engine::event::{EntityLockGranted, OrchestrationInstance};
 use outlast_proto::durable_task as wire;
@@ -15,7 +15,7 @@ fn sent(name: &str, data: &str) -> Option<EntityMessage> {
 }
 
 #[test]
-fn what_an_orchestration_sends_to_entities_as_events_are_entity_messages() {
+fn events_sent_to_entities_become_entity_messages() {
     let (target, id) = (Some("@counter@a".to_owned()), "2c9c4e1e-6f4a-5e0f-8d55-9f1a1f6d0b11");
     let call =
         format!(r#"{{"op":"add","input":"5","id":"{id}","parent":"p","parentExecution":"e","pos":0}}"#);
@@ -52,7 +52,7 @@ fn what_an_orchestration_sends_to_entities_as_events_are_entity_messages() {
 }
 
 #[test]
-fn any_other_event_stays_one() {
+fn other_events_are_not_converted() {
     let others = [("go", r#"{"id":"1"}"#), ("op", "no json"), ("op", "{}"), ("opera", r#"{"id":"1"}"#)];
     for (name, data) in others {
         assert_eq!(sent(name, data), None, "{name} {data}");
@@ -71,7 +71,7 @@ fn on_the_wire(event: &HistoryEvent) -> wire::HistoryEvent {
 }
 
 #[test]
-fn a_worker_is_shown_the_events_it_sent_and_all_else_as_it_is() {
+fn worker_receives_its_original_events_and_everything_else_unchanged() {
     let target_instance_id = Some("@counter@a".to_owned());
     let called =
         EntityOperationCalled { target_instance_id: target_instance_id.clone(), ..Default::default() };

@@ -29,14 +29,13 @@ use crate::grpc::call::Call;
 use crate::grpc::workers::unregistered;
 use crate::grpc::workers::wire::TurnAnswer;
 
-/// Turns that are remembered of one connection: more than a worker has at once, unless it asks for more slots, which
-/// these cannot.
+/// Turns tracked per connection. It exceeds the default slot count, which these workers cannot raise.
 const LATEST_MAX: usize = 1_000;
 
-/// The tokens of the turns that were last handed out on one connection, by instance.
+/// The tokens of the latest turns delivered on one connection, by instance.
 ///
-/// Only to find out whose lack an answer tells: a worker that has not registered an orchestration looks at none of the
-/// events behind its start. It is no proof of what was answered, so that nothing else may follow from it.
+/// Used only to attribute a "not registered" failure, for which the worker reads no events after the start. It does not
+/// prove which delivery a response is for, so nothing else may rely on it.
 #[derive(Debug, Default)]
 pub(in crate::grpc) struct Latest(Mutex<BTreeMap<String, String>>);
 
@@ -54,7 +53,7 @@ impl Latest {
     }
 }
 
-/// What the stream of such a worker needs.
+/// Stream state for a Go worker.
 #[derive(Debug)]
 pub(in crate::grpc::workers) struct Go {
     hub: Arc<Hub>,
@@ -62,15 +61,14 @@ pub(in crate::grpc::workers) struct Go {
 }
 
 impl Go {
-    /// Set where the worker is one of these. Later SDKs state their slots or what they can do, and nothing else of theirs
-    /// is written in Go.
+    /// Detects this SDK: a Go worker that, unlike later SDKs, declares neither slots nor capabilities.
     pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, asks_for_nothing: bool) -> Option<Self> {
         let is_go = asks_for_nothing && call.is_go();
         is_go.then(|| Self { hub: Arc::clone(hub), latest: Arc::clone(&call.latest) })
     }
 
-    /// The item with its token where it will be repeated. `None`: it is an entity's, and goes to another worker, since
-    /// this one would leave it lying.
+    /// Embeds the token where the SDK echoes it. `None` for an entity batch, which the worker would never answer and
+    /// which goes to another worker.
     pub(in crate::grpc::workers) fn put_into(&self, item: Bytes) -> Option<Bytes> {
         let Some(token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
         let text = self.hub.dispatch().sign(&token);
@@ -95,7 +93,7 @@ impl Go {
                 return None;
             }
         };
-        // Of one message after another a reader makes one: the later text counts, and lists go on.
+        // A decoder merges concatenated messages: the last string wins, and lists are appended.
         let more = proto::WorkItem { request: Some(request), ..proto::WorkItem::default() }.encode_to_vec();
         let mut whole = BytesMut::with_capacity(item.len() + more.len());
         whole.put(item);
@@ -113,13 +111,13 @@ fn termination(token: String) -> proto::HistoryEvent {
     }
 }
 
-/// Puts the token of a turn's answer into its own field.
+/// Moves the echoed token into the response's token field.
 pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer: &mut TurnAnswer) {
     let own = &answer.completion_token;
     let is_echo = |text: &str| if own.is_empty() { is_token(hub, text) } else { text == own };
     let echoes = answer.actions.iter().enumerate();
     let echoes = echoes.filter(|(_, action)| repeated(action).is_some_and(is_echo));
-    // Ours was the last event, so its action has the highest number.
+    // The synthetic event was last, so its action has the highest id.
     let echo = echoes.max_by_key(|(_, action)| action.id).map(|(at, _)| at);
     let echo = echo.map(|at| answer.actions.remove(at));
     if !answer.completion_token.is_empty() {
@@ -131,7 +129,7 @@ pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer:
     answer.completion_token = echo.or(lacked).unwrap_or_default();
 }
 
-/// The text that an action repeats, if it comes of a termination.
+/// The echoed text, if the action results from a termination.
 fn repeated(action: &Action) -> Option<&str> {
     match &action.kind {
         Some(ActionKind::CompleteOrchestration(completion))

@@ -28,7 +28,7 @@ use tonic::Status;
 
 use crate::grpc::call::Call;
 
-/// What gRPC for Java calls itself.
+/// The user agent of gRPC for Java.
 const AGENT: &str = "grpc-java";
 /// Concurrency of a worker that declares none. The next item is sent before the previous response is durable,
 /// so more would only queue at this worker while others are free.
@@ -43,7 +43,7 @@ const EVENT_SENT: u32 = 16;
 /// The key of `subOrchestrationInstanceCreated` (9), in the two bytes that the key of `eventSent` has.
 const CHILD_CREATED_KEY: [u8; 2] = [0xca, 0];
 
-/// What the stream of such a worker needs.
+/// Stream state for a Java worker.
 #[derive(Debug)]
 pub(in crate::grpc::workers) struct Java {
     hub: Arc<Hub>,
@@ -51,7 +51,7 @@ pub(in crate::grpc::workers) struct Java {
 }
 
 impl Java {
-    /// Set where the worker is one of these.
+    /// Detects this SDK.
     pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, worker: &mut Worker) -> Option<Self> {
         if !speaks(call) {
             return None;
@@ -62,11 +62,11 @@ impl Java {
             (0, 0, _) => (worker.slots.turns, worker.slots.activities) = (1, 1),
             _ => {}
         }
-        // Who has any says how many at once.
+        // A worker with entities declares their concurrency.
         Some(Self { hub: Arc::clone(hub), has_entities: worker.slots.batches != 0 })
     }
 
-    /// A work item as the worker needs it. `None`: it would leave it lying, and it goes to another.
+    /// Adapts a work item. `None` if the worker would never answer it; it then goes to another worker.
     pub(in crate::grpc::workers) fn put_into(&self, mut item: Bytes) -> Option<Bytes> {
         let Some(mut token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
         if let Task::Turn { started_at, .. } = &mut token.task
@@ -95,7 +95,7 @@ impl Java {
                 return None;
             }
         };
-        // Of a field that is there twice, the last counts.
+        // The last occurrence of a field wins.
         let id = proto::WorkItem { request: Some(request), completion_token };
         let mut whole = BytesMut::with_capacity(item.len() + id.encoded_len());
         whole.put(item);
@@ -137,14 +137,14 @@ fn events_sent_are_children(item: &mut BytesMut) {
     }
 }
 
-/// Where a field of a message is.
+/// The location of a field in a message.
 struct Field {
     number: u32,
     key: usize,
     value: Range<usize>,
 }
 
-/// The fields of the message that lies `within` these bytes, up to one that cannot be read.
+/// The fields of the message at `within`, up to the first malformed one.
 fn fields(bytes: &[u8], within: Range<usize>) -> impl Iterator<Item = Field> {
     let mut key = within.start;
     std::iter::from_fn(move || {
@@ -169,7 +169,7 @@ pub(in crate::grpc::workers) fn speaks(call: &Call) -> bool {
     call.agent().is_some_and(|agent| agent.contains(AGENT))
 }
 
-/// What the worker is told of its answer: that it was heard.
+/// Hides a rejection from the worker.
 pub(in crate::grpc::workers) fn told(hub: &Hub, settled: Result<(), Status>) -> Result<(), Status> {
     if let Err(status) = settled {
         let (hub, why) = (hub.name(), status.message());
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_that_was_sent_is_shown_as_a_child() {
+    fn sent_event_is_presented_as_a_sub_orchestration() {
         let (instance_id, name, value) = ("other".to_owned(), "go".to_owned(), Some("1".to_owned()));
         let sent = proto::EventSentEvent {
             instance_id: instance_id.clone(),

@@ -17,7 +17,7 @@ use self::java::Java;
 use super::wire::{ActivityAnswer, TurnAnswer};
 use crate::grpc::call::Call;
 
-/// What the stream of such a worker needs.
+/// Stream state for a tokenless worker.
 #[derive(Debug)]
 pub(super) enum Tokenless {
     Java(Java),
@@ -25,7 +25,7 @@ pub(super) enum Tokenless {
 }
 
 impl Tokenless {
-    /// Set where the worker is one of these. `asks_for_nothing`: its request is empty.
+    /// Detects a tokenless SDK. `asks_for_nothing` means that its request is empty.
     pub(super) fn of(
         call: &Call,
         hub: &Arc<Hub>,
@@ -37,8 +37,8 @@ impl Tokenless {
             .or_else(|| Go::of(call, hub, asks_for_nothing).map(Self::Go))
     }
 
-    /// The item with its token where it will be repeated. `None`: the worker would leave it lying, and it goes to
-    /// another.
+    /// Embeds the token where the SDK echoes it. `None` if the worker would never answer the item; it then goes to
+    /// another worker.
     pub(super) fn put_into(&self, item: Bytes) -> Option<Bytes> {
         match self {
             Self::Java(java) => java.put_into(item),
@@ -47,7 +47,7 @@ impl Tokenless {
     }
 }
 
-/// An answer that says by an instance and a token what it is for.
+/// A response that identifies its work item by instance id and token.
 pub(super) trait Answer {
     /// The instance, and the token.
     fn names(&mut self) -> (&mut String, &mut String);
@@ -65,7 +65,7 @@ impl Answer for ActivityAnswer {
     }
 }
 
-/// Puts a token that stands in the instance's place into its own.
+/// Moves a token from the instance id field to the token field.
 pub(super) fn put_token_back(hub: &Hub, answer: &mut impl Answer) {
     let (instance, token) = answer.names();
     // Later versions of these SDKs send both.

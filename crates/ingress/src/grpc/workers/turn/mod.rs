@@ -22,21 +22,21 @@ use server::observe::codes;
 use super::dotnet;
 use super::wire::TurnAnswer;
 
-/// The error type of a failure for size.
+/// Error type for an exceeded size limit.
 const TOO_LARGE: &str = "PayloadTooLarge";
-/// The error type of a failure for a name, an id or a count.
+/// Error type for an invalid name, id or count.
 const INVALID: &str = "InvalidAction";
-/// The error type of a failure for something that comes later.
+/// Error type for an unsupported feature.
 const NOT_SUPPORTED: &str = "NotSupported";
 /// Maximum nesting of a failure's properties. Protobuf decoders, including the log's, accept 100 levels: 32
 /// causes, three per property level, and the enclosing messages.
 const PROPERTY_DEPTH_MAX: usize = 8;
 /// Distinct patches of a Dapr orchestration.
 pub(super) const PATCHES_MAX: usize = 1_000;
-/// Id of the action that fails an orchestration in place of its own.
+/// Id of the failure action that replaces an orchestration's own actions.
 const ACTION_OURS: i32 = -1;
 
-/// The answer as it may go into the log, or why it is none.
+/// Returns the response in a form that is safe to log, or why it is invalid.
 pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<TurnAnswer, String> {
     let mut failure = check_whole(&answer, bytes).err();
     answer.custom_status.as_mut().map(without_references);
@@ -47,16 +47,16 @@ pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<Tur
         failure = check_action(action)?;
     }
     if answer.actions.iter().any(is_terminated) {
-        // It had asked for the rest before it came to its termination, which was acknowledged long ago.
+        // The code requested the other actions before it reached the termination, which is already acknowledged.
         answer.actions.retain(is_terminated);
     }
     if answer.actions.iter().any(is_mismatch) {
-        // The worker has not read the history to its end: the rest may have been done long ago.
+        // Replay stopped early, so the other actions may already have been executed.
         answer.actions.retain(is_mismatch);
     }
     answer.trace.take_if(|trace| trace.span_id.as_deref().is_some_and(|id| short("a span", id).is_err()));
     if let Some(mut failure) = failure {
-        // It may quote what was too long.
+        // The failure may quote the oversized input.
         fit(&mut failure);
         answer.actions = vec![failed(failure)];
         answer.version = None;
@@ -70,7 +70,7 @@ fn is_terminated(action: &Action) -> bool {
     matches!(&action.kind, Some(ActionKind::CompleteOrchestration(it)) if it.orchestration_status == terminated)
 }
 
-/// Whether an orchestration fails because its code does not fit its history, in the words of its SDK.
+/// Whether the action is an SDK's non-determinism failure.
 fn is_mismatch(action: &Action) -> bool {
     let Some(FailureDetails { error_type, error_message, .. }) = failure(action) else { return false };
     match error_type.rsplit('.').next() {
@@ -82,7 +82,7 @@ fn is_mismatch(action: &Action) -> bool {
     }
 }
 
-/// What an orchestration fails with.
+/// The failure details, if the action fails the orchestration.
 pub(super) fn failure(action: &Action) -> Option<&FailureDetails> {
     match &action.kind {
         Some(ActionKind::CompleteOrchestration(completion)) => completion.failure_details.as_ref(),
@@ -109,12 +109,11 @@ fn check_whole(answer: &TurnAnswer, bytes: usize) -> Verdict {
     note("the custom status", answer.custom_status.as_deref())
 }
 
-/// A failure for size.
 pub(in crate::grpc) fn too_large(message: String) -> FailureDetails {
     FailureDetails { is_non_retriable: true, ..FailureDetails::new(TOO_LARGE, message) }
 }
 
-/// Cuts a failure to what is kept: causes to their depth, then texts until it is no larger than a note.
+/// Truncates a failure for storage: first the depth of its causes, then its texts to `NOTE_BYTES_MAX`.
 pub(in crate::grpc) fn fit(failure: &mut FailureDetails) {
     failure.truncate();
     let mut next = Some(&mut *failure);
@@ -135,7 +134,7 @@ pub(in crate::grpc) fn fit(failure: &mut FailureDetails) {
     }
 }
 
-/// Whether a value has more than so many levels within it.
+/// Whether a value is nested more than `levels` deep.
 fn is_deeper(value: &Value, levels: usize) -> bool {
     let within = |value: &Value| levels == 0 || is_deeper(value, levels - 1);
     match &value.kind {
@@ -154,7 +153,7 @@ fn cut(text: &mut String, bytes_max: usize) {
     }
 }
 
-/// The action by which an orchestration fails.
+/// An action that fails the orchestration.
 pub(super) fn failed(failure: FailureDetails) -> Action {
     let completion = CompleteOrchestration {
         orchestration_status: OrchestrationStatus::Failed as i32,
@@ -166,7 +165,7 @@ pub(super) fn failed(failure: FailureDetails) -> Action {
 
 type Verdict = Result<(), FailureDetails>;
 
-/// `Err`: unusable. `Some`: the orchestration fails with this.
+/// `Err` means an invalid response. `Some` is a failure for the orchestration.
 fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     let Some(kind) = &mut action.kind else {
         return Err(format!("action {} has an unsupported kind", action.id));
@@ -186,7 +185,7 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     if let ActionKind::SendEntityMessage(message) = kind
         && let Some(EntityMessage::EntityOperationSignaled(signal)) = &mut message.kind
     {
-        // The field is ours: the protocol gives an orchestration none, and older nodes would not keep it.
+        // An Outlast extension: orchestrations cannot set it in the protocol, and older nodes would drop it.
         signal.trace = None;
     }
     let verdict = match kind {
@@ -222,7 +221,7 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
     Ok(verdict.err())
 }
 
-/// Targets are the engine's to judge: a call of what is no entity fails, and its author goes on.
+/// The engine validates targets. A call to a non-entity fails, and the calling orchestration continues.
 fn entity_message(message: Option<&EntityMessage>) -> Verdict {
     match message {
         Some(EntityMessage::EntityOperationSignaled(signal)) => {
@@ -251,7 +250,7 @@ fn entity_message(message: Option<&EntityMessage>) -> Verdict {
     }
 }
 
-/// The engine quotes it where it is no entity's id.
+/// The engine quotes a target that is not an entity id.
 fn target(id: Option<&str>) -> Verdict {
     id.map_or(Ok(()), |id| short("an entity's id", id))
 }
@@ -282,7 +281,7 @@ fn check_completion(completion: &mut CompleteOrchestration) -> Result<Option<Fai
         fit(failure);
     }
     completion.details.as_mut().map(without_references);
-    // What an orchestration has not taken are events; a failure in its place would not have been looked at.
+    // Only raised events carry over. Another kind could contain a failure that was not validated.
     completion.carryover_events.retain(|event| matches!(event.kind, Some(EventKind::EventRaised(_))));
     let verdict = value("the orchestration's result", completion.result.as_deref())
         .and_then(|()| note("the orchestration's details", completion.details.as_deref()))
@@ -316,12 +315,12 @@ pub(super) fn version(text: Option<&str>) -> Verdict {
     text.map_or(Ok(()), |text| short("a version", text))
 }
 
-/// What users fill, as large as values may be.
+/// Checks a user payload against the value limit.
 pub(super) fn value(what: &str, text: Option<&str>) -> Verdict {
     bounded(what, text, VALUE_BYTES_MAX)
 }
 
-/// What is shown with every instance.
+/// Checks a text that is returned with every instance.
 fn note(what: &str, text: Option<&str>) -> Verdict {
     bounded(what, text, NOTE_BYTES_MAX)
 }

@@ -1,4 +1,4 @@
-//! Tests of what a turn may ask for: nothing an orchestration can cause is handed out for ever.
+//! Tests turn validation. User code must never cause endless redelivery.
 
 use engine::event::{Array, EntityOperationSignaled, Object, OrchestrationInstance, RewindOrchestration};
 use engine::event::{
@@ -25,7 +25,7 @@ fn ended(status: OrchestrationStatus) -> CompleteOrchestration {
     CompleteOrchestration { orchestration_status: status as i32, ..CompleteOrchestration::default() }
 }
 
-/// The error type an orchestration fails with that asks for this; "" where it does not fail.
+/// The error type with which this action fails the orchestration; empty if it does not.
 fn failure_of(asked: Action) -> String {
     let checked = checked(vec![task("fine", "1"), asked.clone()], 10).expect("a usable answer");
     if checked == [task("fine", "1"), asked] {
@@ -42,7 +42,7 @@ fn failure_of(asked: Action) -> String {
 }
 
 #[test]
-fn what_is_within_bounds_goes_through_as_it_is() {
+fn valid_actions_pass_unchanged() {
     assert_eq!(failure_of(task("a", &"x".repeat(VALUE_BYTES_MAX))), "");
     let child = CreateSubOrchestration { name: "child".into(), ..CreateSubOrchestration::default() };
     assert_eq!(failure_of(action(ActionKind::CreateSubOrchestration(child))), "");
@@ -52,7 +52,7 @@ fn what_is_within_bounds_goes_through_as_it_is() {
 }
 
 #[test]
-fn what_an_orchestrations_code_can_cause_fails_the_orchestration() {
+fn errors_caused_by_user_code_fail_the_orchestration() {
     assert_eq!(failure_of(task("a", &"x".repeat(VALUE_BYTES_MAX + 1))), "PayloadTooLarge");
     assert_eq!(failure_of(task("", "1")), "InvalidAction");
     let child = CreateSubOrchestration {
@@ -67,7 +67,7 @@ fn what_an_orchestrations_code_can_cause_fails_the_orchestration() {
 }
 
 #[test]
-fn events_for_entities_and_rewind_fail_the_orchestration_aloud() {
+fn events_to_entities_and_rewind_actions_fail_the_orchestration() {
     let target =
         OrchestrationInstance { instance_id: "@counter@a".into(), ..OrchestrationInstance::default() };
     let event = SendEvent { instance: Some(target), name: "go".into(), data: None };
@@ -77,7 +77,7 @@ fn events_for_entities_and_rewind_fail_the_orchestration_aloud() {
 }
 
 #[test]
-fn a_turn_of_the_largest_size_counts_and_a_larger_one_fails_the_orchestration() {
+fn maximum_size_turn_is_accepted_and_a_larger_one_fails_the_orchestration() {
     let largest = checked(vec![task("a", "1"); TURN_ACTIONS_MAX], TURN_BYTES_MAX).expect("a usable answer");
     assert_eq!(largest.len(), TURN_ACTIONS_MAX);
     for (actions, bytes) in
@@ -95,7 +95,7 @@ fn a_turn_of_the_largest_size_counts_and_a_larger_one_fails_the_orchestration() 
 }
 
 #[test]
-fn what_no_sdk_sends_is_unusable() {
+fn responses_that_no_sdk_sends_are_invalid() {
     for kind in [
         None,
         Some(ActionKind::CreateTimer(CreateTimer::default())),
@@ -107,7 +107,7 @@ fn what_no_sdk_sends_is_unusable() {
 }
 
 #[test]
-fn who_was_terminated_does_nothing_more() {
+fn termination_drops_all_other_actions() {
     let asked =
         || vec![ActionKind::ScheduleTask(ScheduleTask { name: "charge".into(), ..ScheduleTask::default() })];
     for (status, left) in [(OrchestrationStatus::Terminated, 1), (OrchestrationStatus::Completed, 2)] {
@@ -120,7 +120,7 @@ fn who_was_terminated_does_nothing_more() {
 }
 
 #[test]
-fn code_that_does_not_fit_its_history_does_nothing_but_fail() {
+fn non_determinism_failure_drops_all_other_actions() {
     for (error_type, message, left) in [
         ("durabletask.task.NonDeterminismError", "Failed to restore orchestration state", 1),
         ("NonDeterminismError", "A previous execution called callActivity with ID=1", 1),
@@ -136,7 +136,7 @@ fn code_that_does_not_fit_its_history_does_nothing_but_fail() {
 }
 
 #[test]
-fn nothing_is_taken_that_could_keep_a_later_message_from_arriving() {
+fn input_that_could_block_a_later_message_is_not_accepted() {
     assert_eq!(failure_of(task("ends like a reference \u{10FFFF}0", "1")), INVALID);
     let huge = "\x1f".repeat(6 << 20);
     let call = EntityOperationCalled {
@@ -158,7 +158,7 @@ fn nothing_is_taken_that_could_keep_a_later_message_from_arriving() {
 }
 
 #[test]
-fn an_orchestration_cannot_fill_our_own_field_of_a_signal() {
+fn orchestration_cannot_set_a_signals_trace_extension() {
     let signal = |trace| {
         let signal = EntityOperationSignaled { operation: "add".into(), trace, ..Default::default() };
         let kind = Some(EntityMessage::EntityOperationSignaled(signal));
@@ -168,7 +168,7 @@ fn an_orchestration_cannot_fill_our_own_field_of_a_signal() {
 }
 
 #[test]
-fn a_quoted_reference_is_none_any_more() {
+fn quoted_payload_reference_is_neutralised() {
     let quoted = format!("no such order: \u{10FFFF}{}", "0".repeat(72));
     let mut failure = FailureDetails::new("ValueError", quoted.clone());
     fit(&mut failure);
@@ -179,7 +179,7 @@ fn a_quoted_reference_is_none_any_more() {
 }
 
 #[test]
-fn a_failure_is_never_nested_so_deep_that_the_log_could_not_be_read() {
+fn failure_nesting_stays_within_the_log_decoders_limit() {
     let nested = |levels: usize| {
         (0..levels).fold(Value { kind: Some(ValueKind::Bool(true)) }, |value, level| {
             let fields = [("of".to_owned(), value.clone())].into();
@@ -203,7 +203,7 @@ fn a_failure_is_never_nested_so_deep_that_the_log_could_not_be_read() {
 }
 
 #[test]
-fn a_huge_failure_is_cut_to_a_value_without_splitting_a_character() {
+fn huge_failure_is_truncated_at_a_character_boundary() {
     let mut failure = FailureDetails::new("E", "é".repeat(1 << 20));
     failure.stack_trace = Some("x".repeat(1 << 21));
     failure.inner_failure = Some(Box::new(FailureDetails::new("Inner", String::new())));
@@ -222,7 +222,7 @@ fn a_custom_status_that_is_too_large_fails_the_orchestration() {
 }
 
 #[test]
-fn an_entity_message_that_cannot_be_kept_fails_the_orchestration() {
+fn unstorable_entity_message_fails_the_orchestration() {
     let call = |operation: &str, input: usize| {
         let call = EntityOperationCalled {
             operation: operation.into(),
@@ -239,7 +239,7 @@ fn an_entity_message_that_cannot_be_kept_fails_the_orchestration() {
 }
 
 #[test]
-fn no_reference_comes_in_as_a_sender_or_as_the_name_of_an_event_that_is_carried_over() {
+fn payload_reference_is_not_accepted_as_a_sender_or_carryover_event_name() {
     let marked = || "\u{10FFFF}".to_owned();
     let unlock = engine::event::EntityUnlockSent { parent_instance_id: Some(marked()), ..Default::default() };
     let kind = Some(EntityMessage::EntityUnlockSent(unlock));

@@ -1,8 +1,6 @@
-//! The engine's types have the wire's field numbers: whatever a worker encodes, the engine reads,
-//! and what it writes, a worker reads, with nothing lost.
+//! Tests that engine types use the protocol's field numbers, so that messages convert losslessly in both directions.
 //!
-//! The samples are made from the protobuf file's own description, so that a field that is added
-//! there and forgotten here is found.
+//! Samples are generated from the protobuf descriptors, which catches a field added only to the protocol.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +45,7 @@ impl Samples {
         fields.filter(|field| field.oneof_index.is_some()).map(FieldDescriptorProto::number).collect()
     }
 
-    /// A message with every field set; of a oneof, field `variant`, or else the first.
+    /// A message with every field set. A oneof gets field `variant`, or else its first.
     fn message(&self, message: &str, variant: Option<i32>, depth: usize) -> Vec<u8> {
         let mut out = Vec::new();
         let mut chosen = variant;
@@ -92,7 +90,7 @@ fn bytes(number: u32, content: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(content);
 }
 
-/// Through `Ours` and back, a `Theirs` is what it was.
+/// Checks that a `Theirs` survives a round trip through `Ours`.
 fn check<Ours: Message + Default, Theirs: Message + Default + PartialEq + std::fmt::Debug>(
     sample: &[u8],
     what: &str,
@@ -126,7 +124,7 @@ fn every_action_is_the_same_in_the_engine_and_on_the_wire() {
 }
 
 #[test]
-fn answers_are_read_as_workers_write_them() {
+fn worker_responses_decode_losslessly() {
     let samples = Samples::new();
     let sample = samples.message(".OrchestratorResponse", None, 0);
     let theirs = proto::OrchestratorResponse::decode(sample.as_slice()).expect("a sample");
@@ -136,7 +134,7 @@ fn answers_are_read_as_workers_write_them() {
     let sample = samples.message(".ActivityResponse", None, 0);
     let mut theirs = proto::ActivityResponse::decode(sample.as_slice()).expect("a sample");
     let ours = ActivityAnswer::decode(sample.as_slice()).expect("ours");
-    // The token says which task it is.
+    // The token identifies the task.
     theirs.task_id = 0;
     assert_eq!(proto::ActivityResponse::decode(ours.encode_to_vec().as_slice()), Ok(theirs));
 }

@@ -1,10 +1,8 @@
-//! Tests of the board: when it is full, nothing is held up by what waits in great numbers, and nothing is lost.
-//!
-//! Not here: what a partition offers when it is asked again (`engine::partition::outstanding`).
+//! Tests that a full matcher loses no work, and that a large backlog blocks no other work.
 
 use super::*;
 
-/// A small board, and partitions that know what is to be done.
+/// A small matcher, and model partitions that track their outstanding work.
 struct Full {
     table: Table,
     open: BTreeMap<Work, Offer>,
@@ -57,7 +55,7 @@ impl Full {
         assert!(self.table.board.items.len() <= self.table.board.options.items_max);
     }
 
-    /// The first hand-out is answered, and counts.
+    /// Completes the first hand-out with an accepted response.
     fn answer(&mut self) -> Work {
         let out = self.out.remove(0);
         self.open.remove(&*out.work);
@@ -66,7 +64,7 @@ impl Full {
         Work::clone(&out.work)
     }
 
-    /// Answers until nobody has anything.
+    /// Completes hand-outs until none remains.
     fn finish(&mut self) {
         while !self.out.is_empty() {
             self.answer();
@@ -78,7 +76,7 @@ impl Full {
 }
 
 #[test]
-fn a_board_full_of_work_that_nobody_takes_holds_up_no_other() {
+fn a_matcher_full_of_unclaimed_work_blocks_no_other_work() {
     let mut full = Full::new(20);
     full.worker("quick", 1);
     (0..100).for_each(|number| full.offer("nobodys", number));
@@ -93,7 +91,7 @@ fn a_board_full_of_work_that_nobody_takes_holds_up_no_other() {
 }
 
 #[test]
-fn a_board_full_of_work_for_slow_workers_holds_up_no_other() {
+fn a_matcher_full_of_work_for_slow_workers_blocks_no_other_work() {
     let mut full = Full::new(20);
     full.worker("slow", 2);
     (0..100).for_each(|number| full.offer("slow", number));
@@ -105,7 +103,7 @@ fn a_board_full_of_work_for_slow_workers_holds_up_no_other() {
 }
 
 #[test]
-fn what_found_no_room_is_not_overtaken_for_ever_by_what_comes_as_fast_as_it_is_done() {
+fn dropped_offers_are_not_starved_by_a_steady_stream_of_new_work() {
     let mut full = Full::new(20);
     full.worker("steady", 1);
     (0..24).for_each(|number| full.offer("steady", number));
@@ -120,7 +118,7 @@ fn what_found_no_room_is_not_overtaken_for_ever_by_what_comes_as_fast_as_it_is_d
 }
 
 #[test]
-fn what_has_ended_meanwhile_makes_room() {
+fn ended_work_frees_capacity() {
     let mut full = Full::new(20);
     (0..30).for_each(|number| full.offer("nobodys", number));
     for number in 0..20 {
@@ -133,7 +131,7 @@ fn what_has_ended_meanwhile_makes_room() {
 }
 
 #[test]
-fn a_full_board_loses_nothing_whoever_comes_and_goes() {
+fn a_full_matcher_loses_no_work_under_worker_churn() {
     for seed in 0..50 {
         let mut dice = Dice(seed);
         let mut full = Full::new(6);

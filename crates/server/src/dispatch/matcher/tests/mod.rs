@@ -1,5 +1,4 @@
-//! Tests of the board: who gets what, what happens when workers and partitions come and go, and a
-//! random walk that checks the invariants after each step.
+//! Matcher tests: assignment, worker and partition churn, and a random walk that checks the invariants after each step.
 
 use engine::catalog::HubLimits;
 use engine::id::{InstanceId, LeaseEpoch, Lineage};
@@ -47,7 +46,7 @@ fn only(kind: Kind, list: &[(&str, &[&str])]) -> Filter {
     }
 }
 
-/// A board with everything told as the shell would.
+/// A matcher, driven as the shell would drive it.
 struct Table {
     board: Matcher,
     now: Duration,
@@ -70,7 +69,7 @@ impl Table {
         self.board.offer(named(work.clone(), "n", ""));
     }
 
-    /// What is handed out now, and delivered.
+    /// Delivers and returns the pending assignments.
     fn taken(&mut self) -> Vec<Assignment> {
         let mut taken = Vec::new();
         for action in self.board.take_actions() {
@@ -192,7 +191,7 @@ fn an_offer_without_a_worker_waits_for_one() {
 }
 
 #[test]
-fn an_instance_has_one_turn_out_at_a_time() {
+fn an_instance_has_one_turn_in_flight_at_a_time() {
     let mut table = Table::new();
     table.worker(9, 0);
     table.offer(&turn("a"));
@@ -206,7 +205,7 @@ fn an_instance_has_one_turn_out_at_a_time() {
 }
 
 #[test]
-fn an_answer_frees_its_slot_before_it_is_applied() {
+fn a_response_frees_its_slot_before_it_is_applied() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -219,7 +218,7 @@ fn an_answer_frees_its_slot_before_it_is_applied() {
 }
 
 #[test]
-fn a_refused_late_answer_leaves_the_present_hand_out_alone() {
+fn a_refused_late_response_does_not_affect_the_current_delivery() {
     let mut table = Table::new();
     let first = table.worker(1, 0);
     table.offer(&turn("a"));
@@ -237,7 +236,7 @@ fn a_refused_late_answer_leaves_the_present_hand_out_alone() {
 }
 
 #[test]
-fn an_accepted_late_answer_ends_the_present_hand_out_too() {
+fn an_accepted_late_response_also_ends_the_current_delivery() {
     let mut table = Table::new();
     let first = table.worker(1, 0);
     table.offer(&turn("a"));
@@ -256,7 +255,7 @@ fn an_accepted_late_answer_ends_the_present_hand_out_too() {
 }
 
 #[test]
-fn a_new_instance_of_an_id_whose_old_turn_is_out_gets_its_turn_after_the_refusal() {
+fn a_reused_instance_id_gets_its_turn_after_the_old_turn_is_refused() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -280,7 +279,7 @@ fn a_dead_workers_items_go_to_others_at_once_and_before_newer_ones() {
 }
 
 #[test]
-fn an_answer_that_arrived_survives_its_worker() {
+fn a_received_response_survives_its_workers_disconnect() {
     let mut table = Table::new();
     let dying = table.worker(1, 0);
     table.offer(&turn("a"));
@@ -295,7 +294,7 @@ fn an_answer_that_arrived_survives_its_worker() {
 }
 
 #[test]
-fn an_abandoned_item_waits_longer_each_time_and_goes_rather_to_another() {
+fn an_abandoned_item_backs_off_and_prefers_another_worker() {
     let mut table = Table::new();
     let first = table.worker(0, 2);
     table.offer(&activity("a", 0));
@@ -313,7 +312,7 @@ fn an_abandoned_item_waits_longer_each_time_and_goes_rather_to_another() {
     assert_eq!(table.works(), []);
     table.wait(1);
     let out = table.one();
-    // Nobody was harmed, so these were no attempts.
+    // No worker failed, so these do not count as attempts.
     assert_eq!((out.stream, out.attempt), (first, 1));
 }
 
@@ -329,14 +328,14 @@ fn an_abandoned_item_goes_back_to_the_only_worker() {
 }
 
 #[test]
-fn waits_double_up_to_their_limit() {
+fn backoff_doubles_up_to_its_limit() {
     let options = Options::default();
     let waits: Vec<u128> = [0, 1, 2, 7, 8, 100].map(|n| options.backoff(n).as_millis()).into();
     assert_eq!(waits, [200, 400, 800, 25_600, 30_000, 30_000]);
 }
 
 #[test]
-fn work_that_nobody_takes_blocks_no_other() {
+fn unclaimed_work_blocks_no_other_work() {
     let mut table = Table::new();
     for number in 0..1_000 {
         table.board.offer(named(turn(&format!("odd-{number}")), &format!("odd-{}", number % 10), ""));
@@ -349,7 +348,7 @@ fn work_that_nobody_takes_blocks_no_other() {
 }
 
 #[test]
-fn names_take_turns() {
+fn names_are_served_round_robin() {
     let mut table = Table::new();
     for number in 0..3 {
         table.board.offer(named(turn(&format!("a{number}")), "a", ""));
@@ -362,7 +361,7 @@ fn names_take_turns() {
 }
 
 #[test]
-fn workers_take_turns() {
+fn workers_are_served_round_robin() {
     let mut table = Table::new();
     let all = [
         table.worker(9, 0),
@@ -380,7 +379,7 @@ fn workers_take_turns() {
 }
 
 #[test]
-fn a_version_is_matched_exactly_and_an_activity_by_what_it_inherits() {
+fn versions_match_exactly_and_activities_use_their_inherited_version() {
     let mut table = Table::new();
     table.filtered(only(Kind::Activity, &[("charge", &["3.0.0"])]), slots(5, 5));
     table.board.offer(named(activity("a", 0), "charge", "3.0.0"));
@@ -446,7 +445,7 @@ fn a_slow_turn_goes_to_another_worker_and_the_slow_one_keeps_its_slot() {
 }
 
 #[test]
-fn an_answer_of_another_epoch_or_about_other_work_frees_no_slot() {
+fn a_response_for_another_epoch_or_other_work_frees_no_slot() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -483,7 +482,7 @@ fn a_partition_that_stops_leading_is_forgotten_and_others_are_not() {
 }
 
 #[test]
-fn offers_beyond_the_boards_room_are_asked_for_again() {
+fn offers_beyond_capacity_are_requested_again() {
     let mut table = Table::with(Options { items_max: 4, ..Options::default() });
     table.worker(9, 0);
     (0..6).for_each(|number| table.offer(&turn(&format!("a{number}"))));
@@ -498,7 +497,7 @@ fn offers_beyond_the_boards_room_are_asked_for_again() {
 }
 
 #[test]
-fn an_idle_board_holds_nothing_and_asks_for_no_time() {
+fn an_idle_matcher_holds_no_state_and_needs_no_timer() {
     let mut table = Table::new();
     let worker = table.worker(1, 1);
     for number in 0..50 {
@@ -514,7 +513,7 @@ fn an_idle_board_holds_nothing_and_asks_for_no_time() {
     assert_eq!(board.lanes().view().count(), 0);
 }
 
-/// Small, repeatable numbers: a linear congruential generator's high bits.
+/// A deterministic random source: a linear congruential generator's high bits.
 struct Dice(u64);
 
 impl Dice {
@@ -593,7 +592,7 @@ fn random_walk(seed: u64) {
     finish(&mut table, &mut open, out);
 }
 
-/// With a patient worker for everything, all that is open ends.
+/// Completes all open work with a worker that accepts everything.
 fn finish(table: &mut Table, open: &mut BTreeSet<Work>, mut out: Vec<Assignment>) {
     table.board.owned_by(HOME, Owner::default());
     table.worker(50, 50);
@@ -621,7 +620,7 @@ fn lost_answer(item: &Item) -> Option<(HandOutId, Work)> {
 }
 
 #[test]
-fn an_entity_has_one_batch_out_and_a_slow_one_goes_to_another_worker() {
+fn an_entity_has_one_batch_in_flight_and_a_slow_one_goes_to_another_worker() {
     let mut table = Table::new();
     let batch = Work::Batch { entity: engine::id::EntityId::parse("@counter@a").expect("an id") };
     let slow = table.worker(1, 1);

@@ -1,6 +1,4 @@
-//! Tests of the board: work goes to the owner's workers, also when the owner changes.
-//!
-//! Not here: when it does (`partition::owner`).
+//! Tests that work goes to the owner's workers, including across ownership changes.
 
 use engine::catalog::{ActivityPlace, LeasePolicy, Ownership, PlaceRule, WorkerGrant};
 
@@ -24,7 +22,7 @@ impl Table {
         self.board.connect(Taker::new(filter, String::new(), String::new()), slots, u32::MAX)
     }
 
-    /// One of two sites owns the partition, and has a worker more.
+    /// Makes one of two sites the partition's owner, and connects a worker there.
     pub(super) fn change_hands(&mut self, dice: u64) -> StreamId {
         let site = if dice == 0 { "" } else { "elsewhere" };
         self.board.owned_by(HOME, owner(0, site));
@@ -32,7 +30,7 @@ impl Table {
     }
 }
 
-/// What is said of workers at a site.
+/// Grants for the workers at a site.
 fn trusts(site: &str) -> Vec<WorkerGrant> {
     vec![WorkerGrant { site: site.to_owned(), app: String::new() }]
 }
@@ -42,7 +40,7 @@ fn deliver(table: &mut Table, assignment: &Assignment, under: u64) -> bool {
     table.board.deliver(assignment.hand_out, Epoch { lease: LeaseEpoch(under), ..epoch(1) })
 }
 
-/// The one assignment there is, not delivered.
+/// The only pending assignment, undelivered.
 fn assigned(table: &mut Table) -> Assignment {
     let actions = table.board.take_actions();
     let [Action::Assign(assignment)] = actions.as_slice() else { panic!("one is expected: {actions:?}") };
@@ -50,7 +48,7 @@ fn assigned(table: &mut Table) -> Assignment {
 }
 
 #[test]
-fn only_workers_at_the_owners_site_are_handed_anything() {
+fn only_workers_at_the_owners_site_receive_work() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(0, "west"));
     table.worker_at("east", 9, 9);
@@ -68,7 +66,7 @@ fn only_workers_at_the_owners_site_are_handed_anything() {
 }
 
 #[test]
-fn a_new_owner_takes_over_turns_and_what_waits_but_no_activity_that_is_running() {
+fn a_new_owner_takes_over_turns_and_waiting_work_but_no_running_activity() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(0, "west"));
     let (west, east) = (table.worker_at("west", 1, 1), table.worker_at("east", 9, 9));
@@ -85,7 +83,7 @@ fn a_new_owner_takes_over_turns_and_what_waits_but_no_activity_that_is_running()
     assert!(new.iter().all(|out| out.stream == east), "{new:?}");
     let works: BTreeSet<Work> = new.iter().map(|out| Work::clone(&out.work)).collect();
     assert_eq!(works, BTreeSet::from([turn("a"), turn("b"), activity("a", 2)]));
-    // The old owner's answers: its turn does not count, its activity does.
+    // The old owner responds: its turn is refused, and its activity is accepted.
     table.answer(&old[0], Ended::Refused);
     table.answer(&old[1], Ended::Accepted);
     table.offer(&activity("a", 3));
@@ -96,7 +94,7 @@ fn a_new_owner_takes_over_turns_and_what_waits_but_no_activity_that_is_running()
 }
 
 #[test]
-fn ten_thousand_activities_that_run_while_the_hub_moves_finish_where_they_are_and_once() {
+fn ten_thousand_activities_running_during_a_move_finish_in_place_exactly_once() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(0, "west"));
     let (_west, east) = (table.worker_at("west", 1, 10_000), table.worker_at("east", 1, 10_000));
@@ -138,7 +136,7 @@ fn a_policy_lets_workers_of_other_sites_run_what_it_names() {
 }
 
 #[test]
-fn only_workers_of_the_owners_app_are_handed_anything() {
+fn only_workers_of_the_owners_app_receive_work() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(0, "west"));
     let unnamed = table.worker_of(("west", ""), 1, 1);
@@ -162,7 +160,7 @@ fn only_workers_of_the_owners_app_are_handed_anything() {
 }
 
 #[test]
-fn a_site_that_stands_by_has_no_work_but_what_it_may_run() {
+fn a_standby_site_has_only_the_work_that_it_may_run() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(1, "west"));
     for number in 0..10_000 {
@@ -184,7 +182,7 @@ fn a_site_that_stands_by_has_no_work_but_what_it_may_run() {
 }
 
 #[test]
-fn activities_run_where_the_policy_says_by_name() {
+fn the_policy_places_activities_by_name() {
     let place = |rule: PlaceRule, site: &str| {
         let (activity, rule, site) = ("n".to_owned(), rule.into(), site.to_owned());
         let activities = vec![ActivityPlace { activity, rule, site }];
@@ -207,7 +205,7 @@ fn activities_run_where_the_policy_says_by_name() {
 }
 
 #[test]
-fn an_activity_whose_worker_goes_away_goes_to_the_present_owner() {
+fn a_disconnected_workers_activity_goes_to_the_current_owner() {
     let mut table = Table::new();
     let (old, new) = (table.worker(1, 1), table.worker_at("east", 1, 1));
     table.offer(&activity("a", 1));
@@ -219,7 +217,7 @@ fn an_activity_whose_worker_goes_away_goes_to_the_present_owner() {
 }
 
 #[test]
-fn work_that_was_built_under_a_lease_that_is_not_known_yet_does_not_leave() {
+fn work_built_under_a_lease_that_is_not_yet_known_is_not_delivered() {
     let mut table = Table::new();
     table.board.owned_by(HOME, owner(1, "west"));
     let (_west, east) = (table.worker_at("west", 1, 1), table.worker_at("east", 1, 1));

@@ -1,12 +1,9 @@
-//! Tests of the board: workers whose slots change while they work, that keep orchestrations' code, and that give work
-//! back or do not survive it.
-//!
-//! Not here: who changes the slots (`peers::work`), and what a worker is told about code (`work_item`).
+//! Tests of slot resizing, sticky execution, abandoned items and worker crashes.
 
 use super::*;
 
 #[test]
-fn a_worker_with_fewer_slots_keeps_what_it_has_and_one_with_more_is_given_more() {
+fn shrinking_slots_keeps_held_items_and_growing_them_assigns_more() {
     let mut table = Table::new();
     let worker = table.worker(3, 1);
     for id in ["a", "b", "c", "d"] {
@@ -32,7 +29,7 @@ fn a_worker_with_fewer_slots_keeps_what_it_has_and_one_with_more_is_given_more()
 }
 
 #[test]
-fn a_worker_that_does_one_thing_after_the_other_has_one_of_any_kind() {
+fn a_sequential_worker_holds_one_item_across_all_kinds() {
     let mut table = Table::new();
     let taker = Taker::new(Filter::Everything, String::new(), String::new());
     let slow = table.board.connect(taker, slots(9, 9), 1);
@@ -54,7 +51,7 @@ fn a_worker_that_does_one_thing_after_the_other_has_one_of_any_kind() {
 }
 
 #[test]
-fn what_a_worker_gives_back_that_takes_no_more_is_free_at_once() {
+fn an_item_abandoned_by_a_draining_worker_is_redelivered_at_once() {
     let mut table = Table::new();
     let leaving = table.worker(2, 1);
     table.offer(&turn("a"));
@@ -69,7 +66,7 @@ fn what_a_worker_gives_back_that_takes_no_more_is_free_at_once() {
 }
 
 #[test]
-fn what_a_worker_gave_back_pauses_no_longer_when_it_has_gone() {
+fn an_abandoned_items_backoff_ends_when_its_worker_disconnects() {
     let mut table = Table::new();
     let leaving = table.worker(1, 1);
     table.offer(&turn("a"));
@@ -82,7 +79,7 @@ fn what_a_worker_gave_back_pauses_no_longer_when_it_has_gone() {
 }
 
 #[test]
-fn what_was_not_built_when_its_worker_went_has_had_no_attempt() {
+fn a_disconnect_before_the_item_is_built_counts_no_attempt() {
     let mut table = Table::new();
     table.offer(&turn("a"));
     for _ in 0..30 {
@@ -95,7 +92,7 @@ fn what_was_not_built_when_its_worker_went_has_had_no_attempt() {
 }
 
 impl Table {
-    /// Hands out the turn and says that its worker keeps the code; whether it went on from there.
+    /// Delivers the turn and marks it as cached by its worker. Also returns whether it resumed from the cache.
     fn keeps(&mut self) -> (Assignment, bool) {
         let out = self.one();
         self.board.keeps(out.hand_out, if out.goes_on { Past::Known } else { Past::Kept });
@@ -103,7 +100,7 @@ impl Table {
         (out, goes_on)
     }
 
-    /// The turn of `a` has counted, and there is another.
+    /// Accepts the turn of `a` and offers the next.
     fn next(&mut self, out: &Assignment) {
         self.answer(out, Ended::Accepted);
         self.offer(&turn("a"));
@@ -111,7 +108,7 @@ impl Table {
 }
 
 #[test]
-fn the_next_turn_goes_on_with_the_worker_that_has_the_code() {
+fn the_next_turn_goes_to_the_sticky_worker() {
     let mut table = Table::new();
     let workers = [table.worker(2, 0), table.worker(2, 0)];
     table.offer(&turn("a"));
@@ -128,7 +125,7 @@ fn the_next_turn_goes_on_with_the_worker_that_has_the_code() {
 }
 
 #[test]
-fn a_worker_that_cannot_go_on_is_given_the_past_at_once() {
+fn a_cache_miss_is_redelivered_with_history_at_once() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -185,7 +182,7 @@ fn short_histories_displace_older_ones_and_expire() {
 }
 
 #[test]
-fn nobody_is_counted_on_who_has_gone_or_after_a_while_or_whose_answer_did_not_count() {
+fn stickiness_ends_on_disconnect_expiry_or_a_refused_response() {
     let mut table = Table::new();
     let first = table.worker(1, 0);
     table.offer(&turn("a"));
@@ -218,7 +215,7 @@ impl Table {
 }
 
 #[test]
-fn what_an_sdk_has_no_name_for_is_what_its_worker_was_handed() {
+fn an_unregistered_task_error_without_a_name_applies_to_the_delivered_task() {
     let mut table = Table::new();
     let stranger = table.worker(1, 0);
     table.offer(&turn("a"));
@@ -233,7 +230,7 @@ fn what_an_sdk_has_no_name_for_is_what_its_worker_was_handed() {
 }
 
 #[test]
-fn what_a_worker_has_not_registered_goes_to_another_at_once_and_never_to_it_again() {
+fn an_unregistered_task_is_reassigned_at_once_and_never_returns_to_that_worker() {
     let mut table = Table::new();
     let strangers = [table.worker(2, 1), table.worker(2, 1)];
     table.offer(&turn("a"));
@@ -258,7 +255,7 @@ fn what_a_worker_has_not_registered_goes_to_another_at_once_and_never_to_it_agai
 }
 
 #[test]
-fn a_worker_that_lacks_something_else_than_it_was_handed_has_spoilt_it() {
+fn an_unregistered_task_error_for_another_name_is_an_invalid_response() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -275,7 +272,7 @@ fn a_worker_that_lacks_something_else_than_it_was_handed_has_spoilt_it() {
 }
 
 #[test]
-fn an_answer_that_cannot_be_used_is_an_attempt() {
+fn an_invalid_response_counts_as_an_attempt() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -286,7 +283,7 @@ fn an_answer_that_cannot_be_used_is_an_attempt() {
 }
 
 #[test]
-fn what_several_workers_did_not_survive_waits_longer_each_time() {
+fn an_item_that_crashed_several_workers_backs_off() {
     let mut table = Table::new();
     table.offer(&turn("a"));
     for attempt in 1..=2 {
@@ -305,7 +302,7 @@ fn what_several_workers_did_not_survive_waits_longer_each_time() {
 }
 
 #[test]
-fn why_work_waits_is_told_of_turns_and_activities() {
+fn wait_reasons_are_reported_for_turns_and_activities() {
     let mut table = Table::new();
     let a = InstanceId::parse("a").unwrap();
     table.offer(&turn("a"));
@@ -332,7 +329,7 @@ fn why_work_waits_is_told_of_turns_and_activities() {
 }
 
 #[test]
-fn an_answer_that_the_partition_cannot_use_is_handed_out_again() {
+fn work_is_redelivered_if_the_partition_cannot_use_its_response() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -344,7 +341,7 @@ fn an_answer_that_the_partition_cannot_use_is_handed_out_again() {
 }
 
 #[test]
-fn a_worker_has_its_slot_again_when_another_node_leads_what_it_works_for() {
+fn a_slot_is_released_when_another_node_leads_its_partition() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("moves"));
@@ -359,7 +356,7 @@ fn a_worker_has_its_slot_again_when_another_node_leads_what_it_works_for() {
 }
 
 #[test]
-fn a_late_answer_that_is_refused_does_not_take_the_work_along_whose_own_answer_gets_lost() {
+fn work_survives_a_refused_late_response_while_its_own_response_is_lost() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
@@ -371,7 +368,7 @@ fn a_late_answer_that_is_refused_does_not_take_the_work_along_whose_own_answer_g
 }
 
 #[test]
-fn names_that_come_and_go_keep_no_other_waiting() {
+fn short_lived_names_starve_no_others() {
     let mut table = Table::new();
     for instance in ["a0", "a1", "b", "c"] {
         table.board.offer(named(turn(instance), &instance[..1], ""));
@@ -390,7 +387,7 @@ fn names_that_come_and_go_keep_no_other_waiting() {
 }
 
 #[test]
-fn an_activity_goes_to_another_worker_when_the_time_is_over_that_an_operator_has_set() {
+fn an_activity_goes_to_another_worker_after_the_configured_timeout() {
     let mut table =
         Table::with(Options { activity_max: Some(Duration::from_secs(60)), ..Options::default() });
     table.worker(1, 2);

@@ -4,21 +4,21 @@
 //! while too many bytes are unread, their grants queue here in order. `peers::limiter` covers items unread at
 //! another node.
 
-/// Bytes of items that wait for one worker, from which on no more are built.
+/// Unread bytes per worker at which no more items are built.
 pub const BACKLOG_BYTES_MAX: usize = 8 << 20;
 
-/// Whether a worker reads what it is sent.
+/// Whether a worker keeps up with its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
-    /// As far as anybody has said.
+    /// No backlog has been reported.
     KeepsUp,
-    /// Its node has enough for it.
+    /// Its node has enough items buffered for it.
     Behind,
     /// Its stream has ended.
     Gone,
 }
 
-/// What one worker has not read, and the grants that wait for that.
+/// One worker's unread bytes, and the grants that they block.
 ///
 /// Invariant: grants wait only while something is unread, or the worker is [`Reading::Behind`].
 #[derive(Debug)]
@@ -51,13 +51,13 @@ impl<G> Backlog<G> {
         self.bytes += bytes;
     }
 
-    /// An item was taken. The grants that are to be claimed again.
+    /// Accounts for an item that was read. Returns the grants to claim again.
     pub(super) fn read(&mut self, bytes: usize) -> Vec<G> {
         self.bytes -= bytes;
         self.released()
     }
 
-    /// The worker's state from now on, unless it is gone. The grants that are to be claimed again.
+    /// Sets the worker's state, unless it is gone. Returns the grants to claim again.
     pub(super) fn is(&mut self, reading: Reading) -> Vec<G> {
         if self.reading != Reading::Gone {
             self.reading = reading;
@@ -65,7 +65,8 @@ impl<G> Backlog<G> {
         self.released()
     }
 
-    /// All of them, since any may turn out to be short, or nothing. Most come back, so not for each item that is read.
+    /// Releases all grants, since any may yield a small item or none. Most are queued again, so this does not happen on
+    /// every read.
     fn released(&mut self) -> Vec<G> {
         if self.is_below(BACKLOG_BYTES_MAX / 2) { std::mem::take(&mut self.waiting) } else { Vec::new() }
     }

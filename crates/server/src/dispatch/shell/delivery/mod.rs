@@ -21,8 +21,7 @@ use crate::dispatch::token::TokenRef;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 use crate::observe::codes::{self, Code};
 
-/// A worker's free slot, reserved for one item. Dropped without a word, the item waits for the next
-/// try.
+/// A worker's free slot, reserved for one item. Dropping it unused requeues the item.
 #[derive(Debug)]
 pub struct Grant {
     pub(super) dispatch: Dispatch,
@@ -35,7 +34,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// What is to be built.
+    /// The work to build.
     pub fn work(&self) -> Arc<Work> {
         Arc::clone(&self.assignment.work)
     }
@@ -52,13 +51,13 @@ impl Grant {
         TurnBudget { item, history, events: self.dispatch.0.options.item_bytes_max }
     }
 
-    /// Has its partition build the work.
+    /// Asks its partition to build the work.
     pub(super) fn claim(self) {
         let dispatch = self.dispatch.clone();
         dispatch.0.claims.claim(self.assignment.partition, self);
     }
 
-    /// To be asked before the work is built. `None`: its worker has enough to read, and it is claimed again later.
+    /// Call before building the work. `None` if the worker is backlogged; the grant is then claimed again later.
     pub fn when_read(self) -> Option<Self> {
         let Some(route) = self.route.as_ref().filter(|route| !route.has_room()).cloned() else {
             return Some(self);
@@ -66,8 +65,8 @@ impl Grant {
         route.admit(self)
     }
 
-    /// Sends the work to the worker. `Some`: this item can be handed to nobody, because it is too
-    /// large or failed too often; it was not sent, and the partition proposes this instead.
+    /// Sends the work to the worker. If the item is too large or has failed too often, returns a command for the
+    /// partition to propose instead.
     #[must_use = "an item that is not handed out must be marked as stuck"]
     pub fn deliver(mut self, mut item: Item) -> Option<Command> {
         self.open = false;
@@ -126,7 +125,7 @@ impl Grant {
                 board.keeps(*hand_out, past);
             }
         });
-        // Later attempts waited for other reasons than want of workers.
+        // Later attempts also waited for reasons other than a lack of workers.
         if let (Kind::Activity, 1, Some(waited)) = (work.kind(), attempt, waited) {
             measure.metrics.activity_wait_seconds.observe(waited.as_secs_f64());
         }
@@ -136,7 +135,7 @@ impl Grant {
         wanted
     }
 
-    /// There is no such work any more: the slot goes to the next item.
+    /// Reports that the work no longer exists. The slot goes to the next item.
     pub fn nothing(mut self) {
         self.open = false;
         self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
@@ -158,7 +157,7 @@ impl Drop for Grant {
     }
 }
 
-/// The work items of one worker, encoded. Dropping it is the worker going away.
+/// One worker's encoded work items. Dropping it disconnects the worker.
 #[derive(Debug)]
 pub struct WorkerStream {
     pub(super) dispatch: Dispatch,
@@ -172,7 +171,7 @@ impl WorkerStream {
         self.route.poll_next(context)
     }
 
-    /// Whether its worker has answered all that it was handed.
+    /// Whether the worker has responded to every delivery.
     pub fn is_answered(&self) -> bool {
         !self.dispatch.lock().board.has_out(self.id)
     }
@@ -192,17 +191,17 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Whether their worker is handed work: not if dispatch was closed when it came, or has been since.
+    /// Whether the worker receives work. `false` if dispatch was closed at or after its connection.
     pub fn are_served(&self) -> bool {
         self.dispatch.lock().routes.contains_key(&self.id)
     }
 
-    /// What the node that it is connected to says of it.
+    /// Sets the read state that the worker's node reported.
     pub fn is(&self, reading: Reading) {
         self.route.set_reading(reading);
     }
 
-    /// It has so many from now on, at most as many as it was connected with, or is allowed.
+    /// Sets the slot limits. The caller must not exceed those that the worker connected with, or is allowed.
     pub fn set(&self, slots: PerKind<u32>) {
         self.dispatch.change(|board| board.resize(self.id, slots));
     }

@@ -10,9 +10,9 @@ use engine::limits::BATCH_OPERATIONS_MAX;
 
 use crate::dispatch::offer::Work;
 
-/// The longest batch is down to one operation with the fourth attempt.
+/// Reduces the largest batch to one operation by the fourth attempt.
 const SHORTER_BY: usize = 4;
-/// Entities that are kept in mind.
+/// Maximum tracked entities.
 const ENTITIES_MAX: usize = 4_096;
 
 /// Reduced batch sizes by entity.
@@ -26,14 +26,14 @@ pub(in crate::dispatch) struct Narrowing {
 struct Narrow {
     /// Operations in a batch.
     width: usize,
-    /// Operations until batches are as long as ever.
+    /// Operations left until the normal batch size returns.
     left: usize,
-    /// Which answer said so, counted over all entities.
+    /// The sequence number of the invalid response, across all entities.
     since: u64,
 }
 
 impl Narrowing {
-    /// The answer to a batch of so many operations cannot be used.
+    /// Records an invalid response to a batch of this size.
     pub(in crate::dispatch) fn spoilt(&mut self, work: Work, operations: usize) {
         self.answers += 1;
         let width = (operations / SHORTER_BY).max(1);
@@ -44,7 +44,7 @@ impl Narrowing {
         }
     }
 
-    /// How many are handed out now, of the operations that would make a batch.
+    /// How many of a batch's operations to deliver now.
     pub(super) fn take(&mut self, work: &Work, operations: usize) -> usize {
         let Some(narrow) = self.entities.get_mut(work) else { return operations };
         let taken = operations.min(narrow.width);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_shrink_to_one_operation_and_are_long_again_a_hundred_later() {
+    fn batches_shrink_to_one_operation_and_recover_a_hundred_operations_later() {
         let mut narrowing = Narrowing::default();
         for width in [100, 25, 6, 1] {
             assert_eq!(narrowing.take(&entity(0), 100), width);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_entities_the_earliest_are_forgotten() {
+    fn the_oldest_entities_are_evicted_at_the_limit() {
         let mut narrowing = Narrowing::default();
         (0..=ENTITIES_MAX).for_each(|key| narrowing.spoilt(entity(key), 8));
         assert_eq!([0, ENTITIES_MAX].map(|key| narrowing.take(&entity(key), 8)), [8, 2]);

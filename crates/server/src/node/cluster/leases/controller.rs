@@ -88,7 +88,7 @@ impl Node {
         join_all(taken).await;
     }
 
-    /// `heirs`: the sites among which a failover may choose; none for any other step.
+    /// `heirs` are the candidate sites of a failover, and empty for any other step.
     async fn take_lease_step(
         &self,
         hub: &Arc<Hub>,

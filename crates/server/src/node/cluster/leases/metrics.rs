@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hub_of_every_site_waits_for_no_owner() {
+    fn every_site_hub_never_counts_as_unowned() {
         let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
         assert_eq!(unowned_since(&lease), Some(Timestamp::ZERO));
         lease.policy.set_ownership(Ownership::EverySite);

@@ -32,7 +32,7 @@ impl<'a> SiteView<'a> {
         Self { there, left }
     }
 
-    /// The nodes of a site that can lead something.
+    /// The site's nodes that are able to lead.
     pub fn at(&self, site: &str) -> impl Iterator<Item = NodeId> {
         let nodes = self.there.get(site).into_iter().flatten();
         nodes.filter(|node| node.state == NodeState::Active).map(|node| node.id)
@@ -115,7 +115,7 @@ pub(in super::super) mod tests {
     }
 
     #[test]
-    fn a_site_is_gone_after_silence_or_when_its_last_node_leaves() {
+    fn site_is_down_after_the_failure_timeout_or_when_its_last_node_shuts_down() {
         let nodes = [node(1, "west"), node(2, "west"), node(3, "east")];
         let second = Duration::from_secs;
         let mut silence = SiteLiveness::default();
@@ -134,13 +134,13 @@ pub(in super::super) mod tests {
     }
 
     #[test]
-    fn a_witness_makes_no_site() {
+    fn witness_does_not_make_a_site_live() {
         let nodes = [node(1, "west"), NodeView { witness: true, ..node(2, "third") }];
         assert_eq!(seen(&nodes, &[1, 2], &[]).sites().collect::<Vec<&str>>(), ["west"]);
     }
 
     #[test]
-    fn a_site_that_no_node_names_any_more_is_silent() {
+    fn site_without_nodes_counts_as_unresponsive() {
         let nodes = [node(1, "west")];
         let mut silence = SiteLiveness::default();
         for (now, is_gone) in [(0, false), (10, true)] {

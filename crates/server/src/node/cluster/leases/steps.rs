@@ -323,7 +323,7 @@ mod tests {
         Lease { epoch: 1, version: 1, owner: owner.to_owned(), moving, ..Lease::default() }
     }
 
-    /// The next step at second 10, where these sites are gone; "east" is the best other site, then "south".
+    /// The next step at second 10 if the `gone` sites are down. "east" is the best alternative, then "south".
     fn step(lease: &Lease, gone: &[&str]) -> Step {
         let heir = |from: &str| {
             let there = ["east", "south"].into_iter().find(|site| *site != from && !gone.contains(site));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_leaves_a_site_that_is_gone_and_no_other() {
+    fn lease_fails_over_only_from_a_site_that_is_down() {
         let rests = lease("west", None);
         assert_eq!(step(&rests, &[]), Step::Rest);
         assert_eq!(step(&rests, &["east"]), Step::Rest);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_leaves_a_site_that_is_gone_although_some_partitions_are_lost_with_it() {
+    fn hub_fails_over_even_if_some_partitions_are_lost_with_the_site() {
         let second = Duration::from_secs;
         let nodes = [node(1, "west"), node(2, "east")];
         let seen = SiteView::new(&nodes, [NodeId(2)].into_iter(), &BTreeSet::new());
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_carried_on_until_it_is_over_or_its_site_is_gone() {
+    fn move_continues_until_it_ends_or_its_target_site_is_down() {
         assert_eq!(step(&lease("west", Some(("east", 11))), &[]), Step::Carry);
         assert_eq!(step(&lease("west", Some(("east", 11))), &["west"]), Step::Carry);
         assert_eq!(step(&lease("west", Some(("east", 10))), &[]), to("west", LeaseCause::Expired));
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_nobody_wrote_down_is_written_down() {
+    fn implicit_owner_is_recorded() {
         let implied = |owner| Lease { version: 0, ..lease(owner, None) };
         assert_eq!(step(&implied("west"), &[]), to("west", LeaseCause::Renewed));
         assert_eq!(step(&implied(""), &[]), Step::Rest, "nodes name no sites");

@@ -70,7 +70,7 @@ impl UnknownWrites {
         kept.drain(..too_many);
     }
 
-    /// Takes those of the oldest epoch, if that has ended.
+    /// Removes and returns the writes of the oldest epoch, if it has ended.
     fn take_ended(&self, epoch: u64) -> Vec<Inner> {
         let mut kept = self.kept();
         let now = self.clock.monotonic();

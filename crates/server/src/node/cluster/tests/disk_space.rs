@@ -5,7 +5,7 @@ use super::*;
 use crate::observe::codes;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_whose_rows_do_not_fit_goes_to_another_node() {
+async fn replica_whose_snapshot_does_not_fit_is_relocated() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;

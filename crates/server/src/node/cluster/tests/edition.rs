@@ -10,7 +10,7 @@ use crate::observe::metrics::Metrics;
 use crate::transport::frame::{CatalogMoved, Frame, Kind};
 use crate::transport::links::FrameHandler;
 
-/// All that a program of edition 3 opens.
+/// The only WAL format marker that a binary of cluster version 3 accepts.
 const NONE_NOTED: &str = "outlast node log 1\n";
 
 fn format_of(disk: &SimDisk) -> String {
@@ -22,7 +22,7 @@ fn noted() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_notes_an_edition_with_the_first_frame_of_it_and_not_before() {
+async fn cluster_version_is_persisted_with_its_first_frame_and_not_before() {
     let (net, disk) = (Net::new(), SimDisk::new(2));
     let node = open(&net, (2, "none"), &disk).await;
     let hear = |agreed| {
@@ -41,12 +41,12 @@ async fn a_node_notes_an_edition_with_the_first_frame_of_it_and_not_before() {
     };
     tokio::time::timeout(PATIENCE, again).await.expect("it is tried again");
     assert_eq!(hear(EDITION), (EDITION, noted()));
-    // Its log may have met the fault too.
+    // The fault may have hit its WAL too.
     drop(node.stop().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_does_not_follow_the_catalog_learns_the_edition_from_others_and_keeps_it() {
+async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_peers() {
     let (net, disk) = (Net::new(), SimDisk::new(2));
     let first = start(&net, 1, SimDisk::new(1)).await;
     let mut known = first.node.known();
@@ -68,7 +68,7 @@ async fn a_node_that_does_not_follow_the_catalog_learns_the_edition_from_others_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_notes_its_edition_at_the_start_and_refuses_a_later_one() {
+async fn standalone_node_persists_its_cluster_version_at_startup_and_rejects_a_later_one() {
     let disk = SimDisk::new(1);
     let node = open(&Net::new(), (1, "none"), &disk).await;
     let (config, platform) = (node.config().clone(), node.platform().clone());

@@ -6,7 +6,7 @@ use super::*;
 use crate::partition::messages::Unavailable;
 
 impl Member {
-    /// Waits until the partitions of a hub are led by as many nodes as there are partitions.
+    /// Waits until each partition of a hub has a different leader.
     async fn sees_spread(&self, hub: HubId) -> [NodeId; 2] {
         let spread = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -42,7 +42,7 @@ pub(super) async fn end(net: &Net, members: [Member; 3], hub: Arc<Hub>) {
     net.cable.unplug();
 }
 
-/// Starts an order that takes room in the log.
+/// Starts an orchestration with a large log entry.
 async fn begin_large(hub: &Hub, number: usize) -> Result<Reply, Unavailable> {
     let start = StartOrchestration {
         instance: format!("order-{number}"),
@@ -55,12 +55,12 @@ async fn begin_large(hub: &Hub, number: usize) -> Result<Reply, Unavailable> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaders_even_out_and_go_where_a_person_wants_them() {
+async fn leaders_are_balanced_and_can_be_moved_manually() {
     let net = Net::new();
     let (members, hub) = three(&net).await;
     let [first, second, third] = &members;
     let [one, other] = third.sees_spread(hub.id()).await;
-    // Both on one node, which nobody would do by himself.
+    // Put both leaders on one node, which the balancer would never do.
     let group = (hub.id(), PartitionId(0));
     assert!(second.node.move_leader(group, other).await, "{other} takes over from {one}");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
@@ -73,13 +73,13 @@ async fn leaders_even_out_and_go_where_a_person_wants_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_disk_is_full_leads_nothing_and_nobody_sees_an_error() {
+async fn node_with_a_full_disk_yields_leadership_without_client_errors() {
     let net = Net::new();
     let (members, hub) = three(&net).await;
     let [full, _] = members[2].sees_spread(hub.id()).await;
     let disk = &members.iter().find(|member| member.id == full).expect("it is one of them").disk;
     disk.set_capacity(Some(0));
-    // What its log has reserved is used up first.
+    // The WAL's reserved space is used up first.
     for number in 0..1_000 {
         let told = begin_large(&hub, number).await;
         assert!(matches!(told, Ok(Reply::Started { .. })), "order {number}: {told:?}");
@@ -94,15 +94,15 @@ async fn a_node_whose_disk_is_full_leads_nothing_and_nobody_sees_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_all_disks_are_full_callers_are_told_so_and_there_is_room_again() {
+async fn writes_fail_while_all_disks_are_full_and_resume_once_there_is_space() {
     let net = Net::new();
     let (members, hub) = three(&net).await;
     members.iter().for_each(|member| member.disk.set_capacity(Some(0)));
-    // What the logs have reserved is used up first.
+    // The WALs' reserved space is used up first.
     let mut refusals = Vec::new();
     for number in 0..1_000 {
         refusals.extend(begin_large(&hub, number).await.err());
-        // Each replica that leads may have taken one before it found its disk full.
+        // Each leader may have accepted one request before it found its disk full.
         if refusals.last().is_some_and(|why| *why != Unavailable::Unknown) || refusals.len() > 6 {
             break;
         }
@@ -115,7 +115,7 @@ async fn where_all_disks_are_full_callers_are_told_so_and_there_is_room_again() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_with_a_long_deadline_is_held_when_others_have_been_refused() {
+async fn caller_with_a_long_deadline_keeps_waiting_after_others_are_refused() {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     let (disk, _) = (second.end(&net).await, third.end(&net).await);
@@ -134,7 +134,7 @@ async fn a_caller_with_a_long_deadline_is_held_when_others_have_been_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_is_created_once_and_its_creator_told_so_when_the_catalogs_leader_dies_before_it_answers() {
+async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying() {
     let net = Net::new();
     let (members, hub) = three(&net).await;
     drop(hub);

@@ -13,7 +13,7 @@ use crate::node::opening::CATALOG;
 use crate::partition::messages::{Event, Query, QueryResult};
 
 impl Member {
-    /// Waits until the hub's lease is at rest at a site.
+    /// Waits until a site owns the hub and no move is in progress.
     async fn is_owned_by(&self, site: &str) -> Lease {
         let owned = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -30,7 +30,7 @@ impl Member {
         tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("{site} does not own it"))
     }
 
-    /// Has it lead both partitions of a hub, whoever owns that.
+    /// Makes this node lead both partitions of a hub, regardless of the owner.
     async fn comes_to_lead(&self, hub: &Hub) {
         let leads = async {
             for partition in [0, 1].map(PartitionId) {
@@ -40,7 +40,7 @@ impl Member {
         tokio::time::timeout(PATIENCE, leads).await.expect("it leads the hub");
     }
 
-    /// Has it lead the catalog, whichever of the others does now.
+    /// Transfers catalog leadership from either of the others to this node.
     async fn takes_catalog_from(&self, others: [&Member; 2]) {
         let leads = async {
             let mut often = tokio::time::interval(Duration::from_millis(100));
@@ -56,7 +56,7 @@ impl Member {
     }
 }
 
-/// So many orders from their begin to their end.
+/// Runs a batch of orchestrations to completion.
 async fn orders(hub: &Hub, name: &str) {
     for number in 0..10 {
         assert!(matches!(begin(hub, &format!("{name}-{number}")).await, Reply::Started { .. }));
@@ -67,7 +67,7 @@ async fn orders(hub: &Hub, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
+async fn hub_changes_site_by_handover_and_by_failover() {
     let net = Net::new();
     let first = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
@@ -102,7 +102,7 @@ async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
     orders(&asking, "second").await;
     assert_eq!((west.load(Ordering::SeqCst), east.load(Ordering::SeqCst) >= 10), (before, true));
 
-    // Who decides leads no partition, so it does not see the worker in the west; by name the south comes first.
+    // The catalog leader leads no partition, so it cannot see the worker in the west. By name, south would win.
     first.comes_to_lead(&asking).await;
     third.takes_catalog_from([&first, &second]).await;
     in_east.abort();
@@ -120,7 +120,7 @@ async fn a_hub_goes_to_another_site_by_hand_and_when_its_owner_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_for_one_lease_is_not_told_of_the_others() {
+async fn query_for_one_lease_does_not_return_the_others() {
     let net = Net::new();
     let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
     member.has_voters(1).await;
@@ -134,7 +134,7 @@ async fn who_asks_for_one_lease_is_not_told_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_said_about_leases_does_not_grow_with_workers() {
+async fn lease_traffic_does_not_grow_with_workers() {
     let net = Net::new();
     let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
     member.has_voters(1).await;
@@ -154,7 +154,7 @@ async fn what_is_said_about_leases_does_not_grow_with_workers() {
             }
         };
         tokio::time::timeout(PATIENCE, asked).await.expect("the node looks who owns its hubs");
-        // One question each half second at most, and a few for changes that it heard of.
+        // At most one query per half second, plus a few for change notifications.
         let most = u64::try_from((clock.monotonic() - began).as_millis() / 500).expect("a short time") + 5;
         let said = messages() - before;
         assert!(said <= most, "{said} messages with {count} workers, at most {most} were to be");
@@ -165,7 +165,7 @@ async fn what_is_said_about_leases_does_not_grow_with_workers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn before_a_hub_goes_back_the_last_of_many_open_instances_is_looked_at() {
+async fn failback_checks_even_the_last_of_many_open_instances() {
     let net = Net::new();
     let member = start_at(&net, (1, "west"), platform::fault::SimDisk::new(1)).await;
     member.has_voters(1).await;
@@ -174,7 +174,7 @@ async fn before_a_hub_goes_back_the_last_of_many_open_instances_is_looked_at() {
         let all = (0_u32..).map(|number| instance(&format!("{letter}{number}")));
         all.filter(|id| id.partition(hub.partitions()) == first).take(count).collect()
     };
-    // They start much later, so that no turn of theirs is offered.
+    // Schedule them far in the future, so that no turn is dispatched.
     let later = |id: &InstanceId, name: &str| {
         Command::StartOrchestration(StartOrchestration {
             instance: id.as_str().to_owned(),

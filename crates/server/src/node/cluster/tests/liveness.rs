@@ -6,7 +6,7 @@ use super::*;
 use crate::node::layout::Layout;
 
 impl Member {
-    /// Waits until three others vote in the place of a node, everywhere.
+    /// Waits until every group has three voters, none of them on the lost node.
     pub(super) async fn sees_replaced(&self, lost: NodeId) {
         let mut known = self.node.known();
         let replaced = async {
@@ -15,7 +15,7 @@ impl Member {
                 if self.is_replaced_in(&layout, lost).await {
                     return;
                 }
-                // Members change without the catalog, too.
+                // Membership also changes without a catalog change.
                 drop(tokio::time::timeout(Duration::from_millis(50), known.changed()).await);
             }
         };
@@ -40,7 +40,7 @@ impl Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
+async fn lost_node_is_replaced_and_returns_as_an_ordinary_node() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
@@ -50,7 +50,7 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
     first.has_voters(3).await;
     let lost = second.id;
     let disk = second.end(&net).await;
-    // There is no node for its replicas before this one.
+    // Its replicas have no destination until this node joins.
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(lost).await;
     drop(hub);
@@ -59,9 +59,9 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
     assert!(matches!(begin(&there, "order-2").await, Reply::Started { .. }));
     assert!(there.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     let second = start(&net, 2, disk).await;
-    // The first one is lost now, and this one is there to take its place.
+    // Now the first node is lost, and the returned node can replace it.
     fourth.sees_replaced(NodeId(1)).await;
-    // It counts the silence from its own first look.
+    // Its failure timeout starts at its own first observation.
     let mut known = second.node.known();
     let agrees = known.wait_for(|layout| layout.absent.is_replaced(NodeId(1)));
     drop(tokio::time::timeout(PATIENCE, agrees).await.expect("it is lost to this one too").expect("it runs"));
@@ -73,7 +73,7 @@ async fn a_lost_node_is_replaced_and_comes_back_as_one_like_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replaced_node_keeps_what_the_others_have_lost_until_a_person_gives_it_up() {
+async fn replaced_node_keeps_entries_that_the_others_lost_until_an_operator_discards_them() {
     let orders = async |member: &Member, numbers: std::ops::Range<u32>| {
         let hub = member.hub().await;
         for number in numbers {
@@ -110,11 +110,11 @@ async fn a_replaced_node_keeps_what_the_others_have_lost_until_a_person_gives_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_after_a_start() {
+async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_restart() {
     let net = Net::new();
     let ([first, second, third], hub) = leader_balance::three(&net).await;
     third.disk.fail_syncs(u64::MAX);
-    // That another joins is the first thing that it cannot write.
+    // The fourth node's registration is its first write to fail.
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(third.id).await;
     assert!(first.node.hearing.connected().contains(&third.id), "it is heard all the time");
@@ -142,7 +142,7 @@ async fn a_node_whose_log_has_failed_is_replaced_while_it_runs_and_counts_again_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_one_other_still_hears_is_not_silent() {
+async fn node_reachable_by_one_peer_is_not_unresponsive() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
@@ -167,7 +167,7 @@ async fn a_node_that_one_other_still_hears_is_not_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silence_begins_when_a_node_is_lost_also_without_a_catalog() {
+async fn failure_timeout_starts_at_node_loss_even_without_a_catalog() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let second = first.with_another(&net, 2).await;
@@ -188,7 +188,7 @@ async fn silence_begins_when_a_node_is_lost_also_without_a_catalog() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_wrong_with_one_node_is_known_to_another() {
+async fn health_conditions_are_visible_from_other_nodes() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let second = first.with_another(&net, 2).await;
@@ -211,7 +211,7 @@ async fn what_is_wrong_with_one_node_is_known_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
+async fn duplicate_process_is_rejected_even_if_no_peer_is_connected_to_both() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     drop(first.hub().await);
@@ -226,7 +226,7 @@ async fn of_two_processes_of_a_node_that_nobody_meets_both_one_is_refused() {
     net.cable.unplug();
 }
 
-/// Three nodes, of which the last has given up a replica and put aside its rows, because its disk removes nothing.
+/// Three nodes. The last has removed a replica and moved its tables aside, because its disk fails deletions.
 async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
     let ([first, second, third], _) = leader_balance::three(net).await;
     first.has_caught_up(third.id).await;
@@ -242,7 +242,7 @@ async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
+async fn undeletable_tables_are_moved_aside_for_the_next_replica() {
     let net = Net::new();
     let [first, second, third] = with_rows_put_aside(&net).await;
     third.disk.fail_removals(0);
@@ -253,10 +253,10 @@ async fn rows_that_cannot_be_removed_are_put_out_of_the_next_replicas_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_after_rows_were_put_aside_leaves_room_for_the_next_replica() {
+async fn power_cut_after_moving_tables_aside_does_not_block_the_next_replica() {
     let net = Net::new();
     let [first, second, third] = with_rows_put_aside(&net).await;
-    // First: what it says to others after this moment, it would not remember.
+    // Disconnect first, or the node would send messages that the forked disk does not reflect.
     net.leave(third.id);
     let disk = third.disk.fork(1);
     third.end(&net).await;

@@ -32,7 +32,7 @@ use crate::partition::messages::Unavailable;
 use crate::testing::cluster::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_grows_from_one_node_and_goes_on_without_its_first() {
+async fn cluster_grows_from_one_node_and_survives_losing_it() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
@@ -54,7 +54,7 @@ async fn a_cluster_grows_from_one_node_and_goes_on_without_its_first() {
         let id = instance(&format!("order-{number}"));
         assert!(there.instance(&id, false).await.expect("an answer").is_some(), "{id} is lost");
     }
-    // It comes back with what it had, and lacks nothing after a while.
+    // The node restarts with its old disk and catches up.
     let first = start(&net, 1, disk).await;
     let hub = first.hub().await;
     let event = Command::RaiseEvent(RaiseEvent {
@@ -71,7 +71,7 @@ async fn a_cluster_grows_from_one_node_and_goes_on_without_its_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_node_weakens_nothing_and_can_be_lost() {
+async fn second_node_can_be_lost_without_reducing_availability() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
@@ -130,7 +130,7 @@ async fn a_cluster_comes_back_after_all_its_nodes_were_down_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_while_the_catalog_has_no_majority_opens_what_it_had() {
+async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     assert!(matches!(begin(&*first.hub().await, "order-1").await, Reply::Started { .. }));
@@ -161,7 +161,7 @@ async fn a_node_that_starts_while_the_catalog_has_no_majority_opens_what_it_had(
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.seats.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
-    // With another one there is a majority, of the hub and of the catalog.
+    // A second node restores the quorum of both the hub and the catalog.
     let first = start(&net, 1, disk).await;
     let heard = known.wait_for(|layout| !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog is heard"));
@@ -184,7 +184,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
         others.push(first.with_another(&net, number).await);
     }
     first.has_voters(3).await;
-    // What is deleted can be brought back, so it goes along.
+    // A deleted hub can be undeleted, so its replicas move too.
     first.node.create_hub("old", (1, Mode::Conservative), "ann").await.expect("it is created");
     first.node.delete_hub("old", "ann").await.expect("it is deleted");
     let drain = SetNodeState { node: 1, state: NodeState::Draining.into(), version: None };
@@ -223,7 +223,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_did_not_open_is_not_made_anew() {
+async fn replica_that_failed_to_open_is_not_recreated() {
     let net = Net::new();
     let disk = platform::fault::SimDisk::new(1);
     let node = start(&net, 1, disk.clone()).await;
@@ -262,11 +262,11 @@ async fn a_replica_that_did_not_open_is_not_made_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_created_a_hub_that_does_not_open_yet_is_not_told_that_nothing_was_changed() {
+async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
-    // It does not hear that the hub of this name goes, as when that is done through another node.
+    // The node misses the removal of the hub with this name, as if it happened through another node.
     drop(first.stop);
     first.following.await.expect("no panic");
     let delete = catalog::Command::DeleteHub(catalog::DeleteHub { name: "orders".to_owned() });
@@ -282,13 +282,13 @@ async fn who_has_created_a_hub_that_does_not_open_yet_is_not_told_that_nothing_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_catalog_before() {
+async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
     drop(first.stop);
     first.following.await.expect("no panic");
-    // Who follows the catalog pauses after each replica that he opens, and comes to this one before "orders".
+    // The reconciler yields after opening each replica, and reaches this hub before "orders".
     let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
     let node = Arc::clone(&first.node);
     let mut look = Box::pin(async move { Driver::new(&node, None).round().await });
@@ -311,7 +311,7 @@ async fn a_hub_that_is_deleted_here_is_not_opened_again_by_who_has_read_the_cata
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_deleted_hub_takes_at_a_node_that_has_not_heard_is_there_when_it_is_brought_back() {
+async fn writes_to_a_deleted_hub_through_a_stale_node_survive_undelete() {
     let net = Net::new();
     let ([first, second, third], hub) = leader_balance::three(&net).await;
     drop(second.hub().await);
@@ -326,7 +326,7 @@ async fn what_a_deleted_hub_takes_at_a_node_that_has_not_heard_is_there_when_it_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_that_takes_the_name_of_one_that_is_gone_is_another_hub_everywhere() {
+async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let old = first.hub().await;
@@ -363,7 +363,7 @@ async fn a_hub_that_takes_the_name_of_one_that_is_gone_is_another_hub_everywhere
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_nodes_hear_of_an_edition_when_the_last_of_them_is_there() {
+async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let second = first.with_another(&net, 2).await;
@@ -380,7 +380,7 @@ async fn all_nodes_hear_of_an_edition_when_the_last_of_them_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_older_node_would_take_for_something_else_does_not_reach_the_log() {
+async fn command_that_an_older_node_would_misread_does_not_reach_the_log() {
     let node = open(&Net::new(), (1, "none"), &platform::fault::SimDisk::new(1)).await;
     node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
     let entries = node.metrics().log.commits.get();

@@ -7,7 +7,7 @@ use super::*;
 const LEASE: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hubs_go_on_for_longer_than_any_lease_while_the_catalog_stands_still() {
+async fn hubs_keep_serving_through_a_catalog_stall_longer_than_any_lease() {
     let net = Net::with_leases(LEASE);
     let members = three(&net).await;
     let hub = members[1].hub().await;
@@ -15,7 +15,7 @@ async fn hubs_go_on_for_longer_than_any_lease_while_the_catalog_stands_still() {
         member.serves(true).await;
         member.node.catalog.release().await;
     }
-    // The worker comes when the catalog is gone already.
+    // The worker connects while the catalog is already down.
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(work::work(Arc::clone(&hub), Arc::default()));
     for member in &members {
@@ -37,7 +37,7 @@ async fn hubs_go_on_for_longer_than_any_lease_while_the_catalog_stands_still() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
+async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     let net = Net::with_leases(LEASE);
     let mut members = three(&net).await;
     let hub = members[0].hub().await;
@@ -49,7 +49,7 @@ async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
         layout.placements[0].replicas.len() == 3 && first.unfenceable(layout, &lost).is_empty()
     });
     drop(tokio::time::timeout(PATIENCE, reported).await.expect("the third reports its seed set"));
-    // The third is elsewhere while somebody gives the partition up.
+    // The third node is down while the partition is fenced.
     let third = members.remove(2);
     let disk = third.end(&net).await;
     let lineages = [(group, Lineage(2))].into_iter().collect();
@@ -63,14 +63,14 @@ async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
     drop(first);
     let closed = |member: &Member| member.node.seats.get(group.0, group.1).is_none();
     for member in &members {
-        // One that was held up has no lease, and gets none before it has closed its replica.
+        // A delayed node has no lease, and gets none until it has closed its replica.
         assert!(!member.node.serves() || closed(member), "nobody serves by the old history");
     }
     for member in &members {
         member.serves(true).await;
         assert!(closed(member));
     }
-    // It comes back with one who has forgotten everything but what is on his disk.
+    // The third node returns, and the second restarts with only its durable state.
     let second = members.remove(1);
     let again = second.end(&net).await;
     for (id, disk) in [(3, disk), (2, again)] {
@@ -80,7 +80,7 @@ async fn replicas_that_were_given_up_are_a_majority_again_and_serve_nobody() {
         member.serves(true).await;
         assert!(closed(member));
     }
-    // The hub's other partition goes on.
+    // The hub's other partition keeps working.
     let id = (0..).map(|number| format!("order-{number}")).find(|id| instance(id).partition(2).0 == 1);
     assert!(matches!(begin(&hub, &id.expect("half of them")).await, Reply::Started { .. }));
     drop(hub);

@@ -20,7 +20,7 @@ fn keys(member: &Member) -> BTreeSet<GroupKey> {
 }
 
 impl Member {
-    /// Waits until other replicas have taken the place of some of these.
+    /// Waits until some of these replicas have been replaced.
     async fn has_others_than(&self, before: &BTreeSet<GroupKey>) {
         let metrics = self.node.metrics();
         let replaced = async {
@@ -36,7 +36,7 @@ impl Member {
         tokio::time::timeout(PATIENCE, replaced).await.expect("damaged replicas are replaced");
     }
 
-    /// Waits until the replicas of a node lack nothing, as their leaders say.
+    /// Waits until the leaders report no lag for a node's replicas.
     pub(super) async fn has_caught_up(&self, node: NodeId) {
         let caught_up = async {
             let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -56,7 +56,7 @@ impl Member {
     }
 }
 
-/// Three nodes with an order. Stops one, lets `rot` have its disk, and starts it again.
+/// Starts three nodes with one instance, then stops a node, corrupts its disk with `rot`, and restarts it.
 async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
@@ -70,14 +70,14 @@ async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
     second.has_others_than(&before).await;
     first.has_voters(3).await;
 
-    // The same while it runs.
+    // Repeat with corruption found at run time.
     let before = keys(&second);
     let (_, address) = second.node.seats.get(hub.id(), PartitionId(1)).expect("a replica");
     address.send(Event::Damaged { why: "a test says so".to_owned() });
     second.has_others_than(&before).await;
     first.has_voters(3).await;
 
-    // It counts: without another node there is still a majority.
+    // The rebuilt replica votes: the quorum survives the loss of another node.
     third.end(&net).await;
     assert!(matches!(begin(&hub, "order-2").await, Reply::Started { .. }));
     drop(hub);
@@ -87,7 +87,7 @@ async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_whose_rows_have_rotted_is_replaced_by_the_others() {
+async fn replica_with_corrupt_tables_is_rebuilt_from_the_others() {
     check(|disk| assert!(disk.flip_bit(Path::new("/data/tables/hub-1-partition-0.redb"), 0, 0))).await;
 }
 
@@ -97,13 +97,13 @@ async fn a_replica_on_a_bad_sector_is_replaced_by_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_whose_log_has_rotted_are_replaced_by_the_others() {
-    // One that knew how it ended would begin blank if there were an election.
+async fn replicas_with_a_corrupt_log_are_rebuilt_from_the_others() {
+    // A replica that knew where its log ended would wipe and resync if there were an election.
     check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
 }
 
-/// Ends a group that has ended once more, in an append of its own. The node's may hold records of other groups, which
-/// would rot with it.
+/// Destroys a destroyed group again, in a separate append. The node's own append may hold records of other groups,
+/// which would be corrupted with it.
 fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
     let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
@@ -116,7 +116,7 @@ fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
+async fn replica_with_a_corrupt_destroy_record_does_not_block_its_successor() {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     let before = keys(&second);
@@ -139,7 +139,7 @@ async fn a_replica_whose_end_has_rotted_is_not_in_the_way_of_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_ended_again() {
+async fn replica_is_destroyed_again_if_corruption_also_hits_its_successors_open_record() {
     use storage::Record::{Destroyed, Opened, State};
     let key =
         |partition: u64, replica: u64| GroupKey { partition: (1_u64 << 32) + partition, lineage: 1, replica };
@@ -155,7 +155,7 @@ async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_e
     log.close().expect("room");
     rot_log(&disk, |found| found.quarantined.keys().eq([&old, &new, &other]));
 
-    // It hears nobody, so those without a successor stay as they are.
+    // The node reaches no peer, so replicas without a successor stay quarantined.
     let net = Net::new();
     let node = open(&net, (2, "none"), &disk).await;
     assert_eq!(node.metrics().partitions.halted.get(), 2, "one for each partition");
@@ -166,7 +166,7 @@ async fn a_replica_whose_end_has_rotted_with_the_beginning_of_its_successor_is_e
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_none() {
+async fn node_with_replicas_but_no_identity_does_not_found_a_new_catalog() {
     let disk = platform::fault::SimDisk::new(1);
     let options = storage::log::Options::default;
     let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options()).expect("room");
@@ -179,7 +179,7 @@ async fn a_node_with_replicas_and_no_catalog_that_has_lost_its_identity_founds_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
+async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
@@ -190,7 +190,7 @@ async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
     let before = keys(&second);
     let mut disks = disks_of(&net, [first, second, third]).await;
     let (first, second) = (start(&net, 1, old).await, start(&net, 2, disks.remove(1).1).await);
-    // Having heard no catalog that it believes, it opens what it had.
+    // Without an acceptable catalog, the node falls back to its cached layout.
     let mut known = second.node.known();
     let is_kept = known.wait_for(|layout| !layout.nodes.is_empty());
     assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
@@ -205,13 +205,13 @@ async fn nobody_follows_a_first_node_that_is_put_back_to_when_it_was_alone() {
     net.cable.unplug();
 }
 
-/// What a start would find in the log; the disk stays as it is.
+/// Runs WAL recovery without changing the disk.
 fn found_on(disk: &platform::fault::SimDisk) -> Result<Recovered, storage::Error> {
     let glass = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
     Ok(Wal::open(glass, Path::new("/data/log"), storage::log::Options::default())?.1)
 }
 
-/// Flips the last bit of the log with which it is found as wanted. What a later record says again may rot without harm.
+/// Flips the last WAL bit whose corruption satisfies `is_wanted`. Corrupting a superseded record may have no effect.
 fn rot_log(disk: &platform::fault::SimDisk, is_wanted: impl Fn(&Recovered) -> bool) {
     let log = disk.list(Path::new("/data/log")).expect("a log");
     let segment = log.iter().find(|path| path.extension().is_some_and(|it| it == "log"));
@@ -227,14 +227,14 @@ fn rot_log(disk: &platform::fault::SimDisk, is_wanted: impl Fn(&Recovered) -> bo
     assert!(matters.is_some(), "some of it matters");
 }
 
-/// Waits until nobody lacks anything: what is written next is in another append of each log.
+/// Waits until all replicas have caught up, so that the next write is a separate append in every WAL.
 async fn has_all(members: &[Member]) {
     for member in members {
         members[0].has_caught_up(member.id).await;
     }
 }
 
-/// Three nodes with orders of the first partition, and a deed about each.
+/// Three nodes with instances in the first partition, and an audit event for each.
 async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
     let (members, hub) = three(net).await;
     let orders = (0..).map(|number| instance(&format!("order-{number}")));
@@ -258,7 +258,7 @@ async fn disks_of(net: &Net, members: [Member; 3]) -> Vec<(u64, platform::fault:
     disks
 }
 
-/// All three nodes stop, and for a partition of this hub the two logs rot that are not the longest.
+/// Stops all three nodes and corrupts all but the longest log of one partition of this hub.
 async fn check_two_damaged(damaged: HubId) {
     let net = Net::new();
     let (members, orders) = three_with_orders(&net).await;
@@ -275,7 +275,7 @@ async fn check_two_damaged(damaged: HubId) {
     check_all_is_back(&net, disks, &orders).await;
 }
 
-/// Starts three nodes again: any two have all orders and deeds, and no log is left in quarantine.
+/// Restarts three nodes. Any two must have all instances and audit events, and no log may remain quarantined.
 async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)>, orders: &[InstanceId]) {
     let mut members = Vec::new();
     for (id, disk) in disks {
@@ -285,7 +285,7 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
     let heard = known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
     has_all(&members).await;
-    // One that was late for the election is replaced, and has everything before it votes.
+    // A replica that missed the election is replaced, and catches up before it votes.
     members[0].has_voters(3).await;
     let is_mended = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -309,17 +309,17 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_damaged_logs_of_three_are_filled_again_by_the_third() {
+async fn two_corrupt_logs_of_three_are_resynced_from_the_third() {
     check_two_damaged(HubId(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_damaged_logs_of_the_catalog_are_filled_again_without_it() {
+async fn two_corrupt_catalog_logs_are_resynced_without_a_working_catalog() {
     check_two_damaged(CATALOG).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn logs_that_are_all_damaged_in_what_the_tables_have_go_on() {
+async fn all_logs_recover_if_only_checkpointed_entries_are_corrupt() {
     let net = Net::new();
     let (members, orders) = three_with_orders(&net).await;
     let is_theirs = |key: &GroupKey| place_of(*key) == (HubId(1), PartitionId(0));
@@ -344,7 +344,7 @@ async fn logs_that_are_all_damaged_in_what_the_tables_have_go_on() {
     check_all_is_back(&net, disks, &orders).await;
 }
 
-/// Orders of these numbers, whose input is their id 50,000 times.
+/// Starts instances with these numbers. Each input is the instance id repeated 50,000 times.
 pub(super) async fn begin_large(hub: &Hub, numbers: std::ops::Range<u32>) {
     for id in numbers.map(|number| format!("order-{number}")) {
         let input = Some(id.repeat(50_000));
@@ -354,9 +354,9 @@ pub(super) async fn begin_large(hub: &Hub, numbers: std::ops::Range<u32>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
+async fn snapshot_transfer_resumes_at_a_lost_part() {
     let net = Net::new();
-    // A copy that was begun anew would lose it again, and none would ever be whole.
+    // A restarted transfer would lose the part again, and never complete.
     net.cable.lose_part(1);
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let hub = first.hub().await;
@@ -373,7 +373,7 @@ async fn a_copy_of_rows_goes_on_where_a_part_was_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
+async fn node_restored_from_an_older_disk_catches_up() {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     let disk = third.end(&net).await;
@@ -396,14 +396,14 @@ async fn a_node_that_comes_back_with_an_older_disk_has_everything_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_has_what_two_older_disks_have_lost_is_not_passed_over_in_silence() {
+async fn fork_is_reported_if_a_node_has_entries_that_two_restored_disks_lack() {
     let orders = async |member: &Member, numbers: std::ops::Range<u32>| {
         let hub = member.hub().await;
         for number in numbers {
             assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
         }
     };
-    // The leaders' logs are shorter than the third node's, and longer.
+    // Cover leader logs both shorter and longer than the third node's.
     for since in [0, 80] {
         let net = Net::new();
         let ([first, second, third], _) = three(&net).await;
@@ -429,7 +429,7 @@ async fn a_node_that_has_what_two_older_disks_have_lost_is_not_passed_over_in_si
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_did_not_open_goes_with_its_hub() {
+async fn unopened_replica_is_removed_with_its_hub() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     for number in 0..8 {
@@ -453,7 +453,7 @@ async fn a_replica_that_did_not_open_goes_with_its_hub() {
     net.cable.unplug();
 }
 
-/// Flips a bit wherever the tables of the hub have `text`, and says of which partition those are.
+/// Flips a bit in every occurrence of `text` in the hub's tables, and returns the affected partition.
 fn rot_rows_with(disk: &platform::fault::SimDisk, text: &str) -> PartitionId {
     let rotted = (0..2).find(|partition| {
         let file = format!("/data/tables/hub-1-partition-{partition}.redb");
@@ -465,7 +465,7 @@ fn rot_rows_with(disk: &platform::fault::SimDisk, text: &str) -> PartitionId {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
+async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     const INPUT: &str = "what nobody reads until it is copied";
     let net = Net { cache: "1MiB", ..Net::new() };
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
@@ -473,14 +473,14 @@ async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
     let (order, input) = (instance("order-1"), Some(INPUT.repeat(20_000)));
     let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
     hub.ask(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
-    // Nothing is left to do for it, so no leader looks at it.
+    // A terminated instance has no work left, so no leader reads it.
     let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
     hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
-    // Leaders are evened out after a while. One that is on its way elsewhere still seems to be here, and another
-    // would have its rows copied.
+    // Pin the leader against balancing. During a transfer it would still appear to be here, and another replica would
+    // send the snapshot.
     let group = (hub.id(), order.partition(2));
     assert!(first.node.move_leader(group, first.id).await);
-    // They are sent copies, so the rows are in the file by then, and the log does not have them any more.
+    // The new nodes receive snapshots, so by then the rows are in the table file and the log is compacted.
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     let before = keys(&first);
@@ -503,7 +503,7 @@ async fn a_leader_whose_rows_cannot_be_copied_makes_way_and_is_replaced_too() {
 
 const COLD: &str = "what nobody reads but the scrubber";
 
-/// A first node with an order that has ended, whose input is too large for its memory of pages.
+/// A first node with a finished instance whose input exceeds the page cache.
 async fn first_with_cold_rows(net: &Net) -> Member {
     let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
     let (hub, order, input) = (first.hub().await, instance("order-1"), Some(COLD.repeat(20_000)));
@@ -515,10 +515,10 @@ async fn first_with_cold_rows(net: &Net) -> Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_with_rot_in_a_row_that_nobody_reads_is_replaced() {
+async fn replica_with_corruption_in_an_unread_row_is_replaced() {
     let net = Net { cache: "1MiB", scrub: "200ms", ..Net::new() };
     let first = first_with_cold_rows(&net).await;
-    // They are sent copies, so the rows are in the file by then.
+    // The new nodes receive snapshots, so by then the rows are in the table file.
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     let (hub, before) = (first.hub().await, keys(&first));
@@ -528,9 +528,9 @@ async fn a_replica_with_rot_in_a_row_that_nobody_reads_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_only_replica_with_rot_in_a_row_that_nobody_reads_says_so_and_goes_on() {
+async fn sole_replica_reports_corruption_in_an_unread_row_and_keeps_serving() {
     let net = Net { cache: "1MiB", scrub: "200ms", ..Net::new() };
-    // An orderly stop leaves all rows in the files.
+    // A clean shutdown checkpoints all rows.
     let disk = first_with_cold_rows(&net).await.end(&net).await;
     let first = start(&net, 1, disk).await;
     let mut known = first.node.known();
@@ -548,7 +548,7 @@ async fn an_only_replica_with_rot_in_a_row_that_nobody_reads_says_so_and_goes_on
     let standing = crate::health::standing(first.node.config(), &metrics);
     assert!(standing.iter().any(|it| it.code.id == "OL-S014"), "{standing:?}");
     Driver::new(&first.node, None).round().await.expect("the catalog answers");
-    // Whoever leads says so, after all that it was told before.
+    // A barrier: the leader replies only after handling all earlier messages.
     first.has_voters(1).await;
     assert_eq!((metrics.log.rotted.get(), metrics.partitions.halted.get()), (1, 0));
     first.end(&net).await;

@@ -16,7 +16,7 @@ async fn replicate(member: &Member, target: u32) {
     until(async || member.node.change_layout(set.clone()).await == Ok(catalog::Reply::Noted)).await;
 }
 
-/// The node that has the only replica of the first partition, once that is so.
+/// Waits until the first partition has one replica, and returns its node.
 async fn alone_with_it(member: &Member) -> NodeId {
     let hub = member.hub().await.id();
     let alone = async || {
@@ -29,7 +29,7 @@ async fn alone_with_it(member: &Member) -> NodeId {
     alone().await.expect("it stays")
 }
 
-/// Three nodes whose hub has one replica: that of the first partition, and the two others.
+/// Starts three nodes with a single-replica hub. Returns the first partition's node, and the other two.
 async fn one_and_others(net: &Net) -> (Member, Vec<Member>) {
     let mut members = three(net).await;
     replicate(&members[0], 1).await;
@@ -38,7 +38,7 @@ async fn one_and_others(net: &Net) -> (Member, Vec<Member>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_when_a_replica_was_alone_follows_those_who_have_come_since() {
+async fn replica_restored_to_when_it_was_the_only_one_follows_those_added_since() {
     let net = Net::new();
     let (restored, mut members) = one_and_others(&net).await;
     let id = restored.id;
@@ -67,7 +67,7 @@ async fn a_copy_of_when_a_replica_was_alone_follows_those_who_have_come_since() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_only_replica_goes_on_after_a_restart_when_the_node_that_it_was_to_go_to_is_given_up() {
+async fn sole_replica_resumes_after_a_restart_once_its_move_target_is_abandoned() {
     let net = Net::new();
     let (holder, mut members) = one_and_others(&net).await;
     let (id, hub) = (holder.id, holder.hub().await.id());

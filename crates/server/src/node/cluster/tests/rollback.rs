@@ -7,7 +7,7 @@ use super::leader_balance::three;
 use super::*;
 use crate::observe::codes;
 
-/// The two as they were put back, and the disk of the third.
+/// Returns the two restored nodes, and the disk of the third.
 async fn without_a_hub(net: &Net) -> ([Member; 2], SimDisk) {
     let ([first, second, third], _) = three(net).await;
     let older = (first.disk.fork(1), second.disk.fork(2));
@@ -21,7 +21,7 @@ async fn without_a_hub(net: &Net) -> ([Member; 2], SimDisk) {
     ([first, second], newer)
 }
 
-/// Starts the third, which has to keep the hub and to tell the others.
+/// Starts the third node, which must keep the hub and report the rollback to the others.
 async fn comes_back(net: &Net, disk: SimDisk, other: &Member) -> Member {
     let third = start(net, 3, disk).await;
     let mut known = third.node.known();
@@ -35,7 +35,7 @@ async fn comes_back(net: &Net, disk: SimDisk, other: &Member) -> Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_stays_on_the_only_node_that_has_it_however_far_the_others_get() {
+async fn hub_survives_on_its_only_node_however_far_the_rolled_back_catalog_advances() {
     let net = Net::new();
     let ([first, second], newer) = without_a_hub(&net).await;
     let name = first.hub().await.name().to_owned();
@@ -48,7 +48,7 @@ async fn a_hub_stays_on_the_only_node_that_has_it_however_far_the_others_get() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_is_not_mixed_up_with_another_that_got_its_number() {
+async fn hub_is_not_confused_with_another_that_reused_its_id() {
     let net = Net::new();
     let ([first, second], newer) = without_a_hub(&net).await;
     let other =

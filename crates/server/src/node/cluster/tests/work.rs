@@ -12,12 +12,12 @@ use super::*;
 use crate::dispatch::{PerKind, Task, Worker};
 use crate::partition::watch::Until;
 
-/// Ends every orchestration that it is handed a turn of, and counts them.
+/// A worker that completes and counts every orchestration it receives.
 pub(super) async fn work(hub: Arc<Hub>, ran: Arc<AtomicU32>) {
     work_through(&hub, &hub, (2, ran)).await;
 }
 
-/// The same, with so many slots and with answers that go through another node, as behind a load balancer.
+/// Like `work`, with a slot limit and with results sent through another node, as behind a load balancer.
 async fn work_through(hub: &Hub, answers: &Hub, (turns, ran): (i32, Arc<AtomicU32>)) {
     let slots = PerKind { turns, activities: 1, batches: 1 };
     let mut items = hub.connect(Worker::of_all(slots, hub.gateway.site()));
@@ -40,12 +40,12 @@ async fn work_through(hub: &Hub, answers: &Hub, (turns, ran): (i32, Arc<AtomicU3
             ..CompleteOrchestrationTurn::default()
         });
         ran.fetch_add(1, Ordering::SeqCst);
-        // Refused where it was handed out again: then another answer counts.
+        // Refused if the item was redelivered, in which case another result counts.
         drop(answers.answer(&token, Box::new(command)).await);
     }
 }
 
-/// Tells dispatch the time, as a whole server does.
+/// Drives the dispatch timers, as a full server does.
 pub(super) async fn tick(node: Arc<Node>) {
     let mut interval = tokio::time::interval(Duration::from_millis(20));
     loop {
@@ -68,7 +68,7 @@ pub(super) async fn ends(hub: &Hub, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_of_one_node_has_the_work_of_all_also_when_one_of_them_is_gone() {
+async fn worker_on_one_node_receives_work_from_all_even_after_a_node_fails() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
@@ -104,7 +104,7 @@ async fn a_worker_of_one_node_has_the_work_of_all_also_when_one_of_them_is_gone(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_whose_answers_go_through_another_node_has_its_slot_also_after_a_change_of_leaders() {
+async fn worker_replying_through_another_node_regains_its_slot_after_a_leader_change() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;

@@ -1,6 +1,6 @@
 //! One bootstrap request and its reply, on the peer port.
 //!
-//! The server reveals nothing before it has checked the client's proof, and the client believes nothing without the
+//! The server reveals nothing before it has checked the client's proof, and the client trusts no reply without the
 //! server's.
 
 use std::collections::BTreeMap;
