@@ -11,7 +11,7 @@ use crate::{Layout, LocalState};
 
 /// The command to propose, if this node leads the catalog and the version can rise.
 pub fn next(layout: &Layout, local: &dyn LocalState) -> Option<RaiseEdition> {
-    let agreed = layout.charter.edition();
+    let agreed = layout.cluster_settings.edition();
     if agreed >= EDITION || !local.leads_catalog() {
         return None;
     }

@@ -61,7 +61,7 @@ impl ReplicasWanted {
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
     /// The cluster version and other cluster-wide settings.
-    pub charter: ClusterSettings,
+    pub cluster_settings: ClusterSettings,
     /// Every registered node.
     pub nodes: Vec<NodeView>,
     /// Every hub, deleted ones too.

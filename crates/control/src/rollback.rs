@@ -27,10 +27,12 @@ pub fn check(now: &Layout, previous: &Layout) -> Verdict {
         return Verdict::RolledBack;
     }
     let seeds_version = |layout| seeds(layout).map(|seeds| seeds.version);
-    if now.charter.version < previous.charter.version || seeds_version(now) < seeds_version(previous) {
+    if now.cluster_settings.version < previous.cluster_settings.version
+        || seeds_version(now) < seeds_version(previous)
+    {
         return Verdict::RolledBack;
     }
-    match (previous.charter.last_deed, now.charter.last_deed) {
+    match (previous.cluster_settings.last_deed, now.cluster_settings.last_deed) {
         (Some(previous), Some(now)) if previous != now && previous.number > 0 => {
             Verdict::Unverified(previous)
         }

@@ -277,7 +277,7 @@ async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (File
             continue;
         }
         let nodes: BTreeMap<_, _> = layout.nodes.iter().map(|node| (node.id, node.address.clone())).collect();
-        let gone = gone(&kept, &nodes, layout.charter.last_node);
+        let gone = gone(&kept, &nodes, layout.cluster_settings.last_node);
         gone.difference(&kept.gone).for_each(|node| sessions.expel(*node));
         // Dialling a replaced node would only reach its successor.
         let mut dialled = nodes.clone();

@@ -43,7 +43,7 @@ async fn wait_until_leading(node: &Node, is_needed: fn(&Layout) -> bool) {
     let mut known = node.known();
     loop {
         let layout = Arc::clone(&known.borrow_and_update());
-        let is_open = !layout.nodes.is_empty() && layout.charter.lock() != Lock::Locked;
+        let is_open = !layout.nodes.is_empty() && layout.cluster_settings.lock() != Lock::Locked;
         if (is_open && is_needed(&layout) && node.leads_catalog()) || known.changed().await.is_err() {
             return;
         }
@@ -54,7 +54,7 @@ async fn enable_backup(backup: &BackupService) {
     let Some(url) = &backup.node().config().bootstrap.backup else { return };
     let mut delay = RETRY_DELAY;
     loop {
-        wait_until_leading(backup.node(), |layout| layout.charter.edition() >= BACKUP_SINCE).await;
+        wait_until_leading(backup.node(), |layout| layout.cluster_settings.edition() >= BACKUP_SINCE).await;
         let Err(why) = set_default_backup(backup, url).await else { return };
         tracing::warn!(code = codes::BOOTSTRAP_BACKUP.id, %why, "cannot enable the default backup");
         tokio::time::sleep(delay).await;

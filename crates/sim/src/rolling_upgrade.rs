@@ -328,7 +328,7 @@ impl Run {
         }
         let raise = RaiseEdition { to: EDITION + 1, nodes: Vec::new() };
         self.apply(Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked: 0 }));
-        let is_raised = in_memory(&mut self.rows, |rows| catalog::charter(rows)).edition() > EDITION;
+        let is_raised = in_memory(&mut self.rows, |rows| catalog::cluster_settings(rows)).edition() > EDITION;
         require(is_raised == self.is_finalized, "RollbackUntilFinalized", || {
             format!("raised: {is_raised}, finalized: {}", self.is_finalized)
         })

@@ -19,13 +19,13 @@ fn a_removed_hub_is_dropped_but_not_one_created_during_the_read() {
 fn a_rolled_back_catalog_deletes_nothing() {
     let mut node = TestNode { hubs: [HubId(7)].into(), open: vec![KEY], ..TestNode::default() };
     let (mut previous, mut now) = (layout(&[1, 2, 3]), layout(&[2, 3, 4]));
-    previous.charter.version = 2;
+    previous.cluster_settings.version = 2;
     assert_eq!(node.read(previous.clone(), now.clone()), "ReportRollback");
 
     // Its version has caught up, and it has reused the hub's id.
-    (now.charter.version, now.hubs[0].key) = (2, "other".into());
-    previous.charter.last_deed = Some(AuditCheckpoint::new(5, &[1; 8]));
-    now.charter.last_deed = Some(AuditCheckpoint::new(4, &[2; 8]));
+    (now.cluster_settings.version, now.hubs[0].key) = (2, "other".into());
+    previous.cluster_settings.last_deed = Some(AuditCheckpoint::new(5, &[1; 8]));
+    now.cluster_settings.last_deed = Some(AuditCheckpoint::new(4, &[2; 8]));
     assert_eq!(node.read(previous, now), "ReadAuditEvent");
     let page = AuditPage { deeds: Vec::new(), last: Link::default() };
     assert_eq!(node.step(Event::AuditRead(page)), "CloseContestedHub, ReportRollback");

@@ -102,7 +102,7 @@ impl State<'_> {
         command: &Command,
         (verb, on, detail): (&str, &str, &str),
     ) -> Loaded<bool> {
-        if !self.charter().needs_approval || !is_grave(command) || self.is_scratch(on)? {
+        if !self.cluster_settings().needs_approval || !is_grave(command) || self.is_scratch(on)? {
             return Ok(true);
         }
         let (mut waiting, mut his, mut on_it, mut found) = (0, 0, 0, None);
@@ -114,7 +114,7 @@ impl State<'_> {
             }
             waiting += 1;
             his += usize::from(row.by == by && row.approved_by.is_empty());
-            on_it += usize::from(row.on == on && self.charter().edition() >= PERSONAL_SINCE);
+            on_it += usize::from(row.on == on && self.cluster_settings().edition() >= PERSONAL_SINCE);
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
             }
@@ -144,7 +144,7 @@ impl State<'_> {
 
     /// Drops the requests and approvals of a revoked credential.
     pub(super) fn forget_approvals_of(&mut self, name: &str) -> Loaded<()> {
-        if self.charter().edition() < PERSONAL_SINCE {
+        if self.cluster_settings().edition() < PERSONAL_SINCE {
             return Ok(());
         }
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {

@@ -184,7 +184,7 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::PlacementInvalid));
         }
         let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };
-        if command.version.is_some_and(|version| version != self.charter().version) {
+        if command.version.is_some_and(|version| version != self.cluster_settings().version) {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
         (row.survive, row.replicas_target, row.replicas_min) = (survive, target, min);

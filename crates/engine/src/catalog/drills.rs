@@ -356,7 +356,8 @@ impl State<'_> {
             self.tx.put(report_key(*id), report)?;
         }
         self.tx.put(drills_key(), &all)?;
-        self.meta.charter.get_or_insert_default().drills_version += u64::from(step.audit_text().is_some());
+        self.meta.cluster_settings.get_or_insert_default().drills_version +=
+            u64::from(step.audit_text().is_some());
         Ok(Reply::Noted)
     }
 
@@ -386,7 +387,7 @@ impl State<'_> {
 
     /// Whether a drill owns this hub, which exempts it from two-person approval and the change lock.
     pub(super) fn is_scratch(&self, hub: &str) -> Loaded<bool> {
-        Ok(self.charter().drills_version > 0
+        Ok(self.cluster_settings().drills_version > 0
             && self.tx.get::<Drills>(&drills_key())?.is_some_and(|it| it.is_scratch(hub)))
     }
 

@@ -65,7 +65,7 @@ pub use plan::ApplyPlan;
 pub use replicas::{placement, placements, placements_by_name};
 pub use settings::{
     BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE,
-    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, charter, since,
+    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings, since,
 };
 
 /// The hub of the catalog's own group, which every cluster has.
@@ -152,7 +152,7 @@ fn run(
 
 impl State<'_> {
     fn ask(&mut self, command: &Command) -> Loaded<Reply> {
-        if since(command) > self.charter().edition() {
+        if since(command) > self.cluster_settings().edition() {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         match command.request() {
@@ -165,12 +165,13 @@ impl State<'_> {
         if !settings::is_planned(command) || self.changes_scratch(command)? {
             return self.change(command);
         }
-        if self.charter().lock() == Lock::Locked && !self.is_planned {
+        if self.cluster_settings().lock() == Lock::Locked && !self.is_planned {
             return Ok(Reply::Refused(Refusal::Locked));
         }
         let reply = self.change(command)?;
-        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.charter().edition() > 1 {
-            self.meta.charter.get_or_insert_default().version += 1;
+        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.cluster_settings().edition() > 1
+        {
+            self.meta.cluster_settings.get_or_insert_default().version += 1;
         }
         Ok(reply)
     }
@@ -214,7 +215,7 @@ impl State<'_> {
             Command::BeginUpgrade(command) => self.begin_upgrade(command),
             Command::UpdateUpgrade(command) => self.update_upgrade(command),
             Command::ApplyPlan(plan) => self.apply_plan(plan),
-            Command::SetClusterSettings(command) => Ok(self.set_charter(*command)),
+            Command::SetClusterSettings(command) => Ok(self.set_cluster_settings(*command)),
             Command::BreakLock(_) => Ok(self.break_lock()),
             Command::SetBackup(command) => self.set_backup(command),
             Command::ChangeLink(command) => self.change_link(command),

@@ -128,7 +128,7 @@ impl State<'_> {
         }
         row.set_state(NodeState::Draining);
         // Plans and drains that counted on the node are out of date.
-        self.meta.charter.get_or_insert_default().version += 1;
+        self.meta.cluster_settings.get_or_insert_default().version += 1;
         self.tx.put(node_name_key(&row.name), &NumberRow { id })?;
         self.tx.put(node_key(id), &row).map(|()| None)
     }
@@ -172,7 +172,7 @@ impl State<'_> {
             Ok(row) => row,
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
-        if command.version.is_some_and(|version| version != self.charter().version) {
+        if command.version.is_some_and(|version| version != self.cluster_settings().version) {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
         row.set_state(state);

@@ -39,7 +39,7 @@ impl State<'_> {
         if plan.token == self.meta.plan {
             return Ok(Reply::Noted);
         }
-        if plan.version != self.charter().version {
+        if plan.version != self.cluster_settings().version {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
         self.want_new_hubs(plan)?;

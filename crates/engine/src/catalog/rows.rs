@@ -78,7 +78,7 @@ pub(crate) struct CatalogRow {
     pub(crate) deeds_hash: Bytes,
     /// The cluster settings.
     #[prost(message, optional, tag = "40")]
-    pub(crate) charter: Option<ClusterSettings>,
+    pub(crate) cluster_settings: Option<ClusterSettings>,
     /// The token of the last plan that was applied.
     #[prost(bytes = "bytes", tag = "41")]
     pub(crate) plan: Bytes,

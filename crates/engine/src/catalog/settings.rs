@@ -216,25 +216,25 @@ pub(super) fn is_planned(command: &Command) -> bool {
 }
 
 impl State<'_> {
-    pub(super) fn charter(&self) -> ClusterSettings {
-        self.meta.charter.unwrap_or_default()
+    pub(super) fn cluster_settings(&self) -> ClusterSettings {
+        self.meta.cluster_settings.unwrap_or_default()
     }
 
-    pub(super) fn set_charter(&mut self, command: SetClusterSettings) -> Reply {
+    pub(super) fn set_cluster_settings(&mut self, command: SetClusterSettings) -> Reply {
         if !self.is_planned || command.lock() == Lock::Broken {
             return Reply::Refused(Refusal::Locked);
         }
-        let charter = self.meta.charter.get_or_insert_default();
-        charter.lock = command.lock;
-        charter.needs_approval = command.needs_approval;
+        let cluster_settings = self.meta.cluster_settings.get_or_insert_default();
+        cluster_settings.lock = command.lock;
+        cluster_settings.needs_approval = command.needs_approval;
         Reply::Noted
     }
 
     pub(super) fn break_lock(&mut self) -> Reply {
-        let charter = self.meta.charter.get_or_insert_default();
-        if charter.lock() == Lock::Locked {
-            charter.set_lock(Lock::Broken);
-            charter.version += 1;
+        let cluster_settings = self.meta.cluster_settings.get_or_insert_default();
+        if cluster_settings.lock() == Lock::Locked {
+            cluster_settings.set_lock(Lock::Broken);
+            cluster_settings.version += 1;
         }
         Reply::Noted
     }
@@ -245,15 +245,15 @@ impl State<'_> {
         if nodes.iter().any(|(_, bytes)| !said.contains(&decode::<NodeRow>(bytes).id)) {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
-        let charter = self.meta.charter.get_or_insert_default();
-        charter.agreed = charter.edition().max(command.to);
+        let cluster_settings = self.meta.cluster_settings.get_or_insert_default();
+        cluster_settings.agreed = cluster_settings.edition().max(command.to);
         Ok(Reply::Noted)
     }
 }
 
 /// Returns the cluster settings.
-pub fn charter(rows: &WorkingSet) -> Result<ClusterSettings, Needs> {
+pub fn cluster_settings(rows: &WorkingSet) -> Result<ClusterSettings, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
     let last_deed = Some(AuditCheckpoint::new(meta.deeds, &meta.deeds_hash));
-    Ok(ClusterSettings { last_node: meta.nodes, last_deed, ..meta.charter.unwrap_or_default() })
+    Ok(ClusterSettings { last_node: meta.nodes, last_deed, ..meta.cluster_settings.unwrap_or_default() })
 }

@@ -141,7 +141,7 @@ fn the_second_of_two_drains_checked_at_the_same_version_is_refused() {
         let join = Bytes::from(vec![number; 16]);
         machine.apply(Command::RegisterNode(RegisterNode { name, address, join, ..RegisterNode::default() }));
     }
-    let version = Some(charter(&machine.rows).unwrap().version);
+    let version = Some(cluster_settings(&machine.rows).unwrap().version);
     let drain = |node| SetNodeState { node, state: NodeState::Draining.into(), version };
     let first = machine.apply(Command::SetNodeState(drain(1)));
     assert!(matches!(first.as_slice(), [Effect::Reply(Reply::Node(_))]), "{first:?}");

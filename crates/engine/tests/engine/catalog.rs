@@ -177,7 +177,7 @@ impl<'a> Line<'a> {
                 Command::UndeleteHub(UndeleteHub { name, drained })
             }
             "remove-hub" => Command::RemoveHub(RemoveHub { name }),
-            _ => self.of_charter(),
+            _ => self.cluster_command(),
         }
     }
 
@@ -212,7 +212,7 @@ impl<'a> Line<'a> {
     }
 
     /// Parses a cluster-wide command.
-    fn of_charter(&self) -> Command {
+    fn cluster_command(&self) -> Command {
         let (verb, name) = (self.word(0), self.word(1));
         match verb.as_str() {
             "plan" => Command::ApplyPlan(ApplyPlan {
@@ -320,9 +320,9 @@ fn run(machine: &mut Machine, line: &str) -> String {
         }
         "show" => operation_words::show(machine, &words.word(1)),
         "upgrade" => crate::upgrades::run(machine, &words),
-        "edition" => format!("{}\n", machine.see(charter).edition()),
+        "edition" => format!("{}\n", machine.see(cluster_settings).edition()),
         "charters" => {
-            let it = machine.see(charter);
+            let it = machine.see(cluster_settings);
             let (edition, version, lock) = (it.edition(), it.version, it.lock());
             let (approval, last) = (it.needs_approval, it.last_node);
             format!(
@@ -550,7 +550,7 @@ fn bulk_hub_and_replica_changes_do_not_restart_per_item() {
         Command::CreateHub(CreateHub { name, partitions, key, placements, ..CreateHub::default() })
     };
     let step = |number| Audited { by: "ann".to_owned(), command: Some(create(number, 1)), request: None };
-    let (token, version) = (Bytes::from_static(b"p"), machine.see(charter).version);
+    let (token, version) = (Bytes::from_static(b"p"), machine.see(cluster_settings).version);
     // The test machine fails after 1,000 attempts.
     let plan = ApplyPlan { token, version, steps: (1..=1_000).map(step).collect(), request: None };
     assert_eq!(machine.apply(Command::ApplyPlan(plan)), Reply::Noted);

@@ -4,7 +4,7 @@ use engine::catalog::services::{AssignService, ChangeService, Definition, Servic
 use engine::catalog::upgrade::{
     BeginUpgrade, HOLD_VERB, Member, Phase, Progress, RaiseUnlessHeld, UpdateUpgrade, Upgrade,
 };
-use engine::catalog::{Audited, Command, RaiseEdition, RecordAuditEvent, charter};
+use engine::catalog::{Audited, Command, RaiseEdition, RecordAuditEvent, cluster_settings};
 
 use crate::catalog::{Line, Machine, numbers};
 
@@ -61,5 +61,5 @@ pub(crate) fn run(machine: &mut Machine, line: &Line<'_>) -> String {
         let assigned: Vec<u32> = it.assignments.iter().map(|it| it.version).collect();
         format!(" current={} assigned={assigned:?}", it.current)
     });
-    format!("{reply:?} edition={}{}\n", machine.see(charter).edition(), service.unwrap_or_default())
+    format!("{reply:?} edition={}{}\n", machine.see(cluster_settings).edition(), service.unwrap_or_default())
 }

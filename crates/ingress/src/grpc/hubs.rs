@@ -63,8 +63,8 @@ pub(super) async fn create(
 
 /// Requests two-person approval for the removal, if it is needed and missing, while the hub still works.
 async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
-    let charter = node.charter().await?;
-    if !charter.needs_approval || charter.lock() == Lock::Locked {
+    let cluster_settings = node.cluster_settings().await?;
+    if !cluster_settings.needs_approval || cluster_settings.lock() == Lock::Locked {
         return Ok(());
     }
     let now = timestamp(node.clock().wall());

@@ -50,7 +50,7 @@ async fn apply(
     if let Some(given) = new.plan {
         // A different ID may name a plan that was already applied. The catalog confirms that or rejects it.
         let (version, mut steps) =
-            if given == name { (layout.charter.version, steps) } else { (u64::MAX, Vec::new()) };
+            if given == name { (layout.cluster_settings.version, steps) } else { (u64::MAX, Vec::new()) };
         backup::probe_locations(&app, &mut steps).await?;
         let by = app.caller()?.name().to_owned();
         let steps = audited_commands(&by, &given, steps);
@@ -95,7 +95,7 @@ async fn break_lock(
     if !(1..=1_000).contains(&reason.chars().count()) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason must be 1 to 1000 characters"));
     }
-    if app.backend.layout().await?.charter.lock() != Lock::Locked {
+    if app.backend.layout().await?.cluster_settings.lock() != Lock::Locked {
         return Ok(JsonBody(LockBroken { schema: SCHEMA, changed: false }));
     }
     let by = app.caller()?.name().to_owned();

@@ -32,10 +32,10 @@ impl NodeApi {
         let Ok(node) = self.node() else { return Default::default() };
         let mut warnings = Vec::new();
         // Concurrent, because each may use the whole timeout.
-        let (views, leases, charter, credentials, reports) = tokio::join!(
+        let (views, leases, cluster_settings, credentials, reports) = tokio::join!(
             soon(node.hubs()),
             soon(node.leases()),
-            soon(node.charter()),
+            soon(node.cluster_settings()),
             soon(node.credentials()),
             soon(node.reports())
         );
@@ -66,8 +66,8 @@ impl NodeApi {
             let detail = format!("hub {hub}: no leader for partitions {list}");
             warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
         }
-        let charter = charter.unwrap_or_else(|| node.known().borrow().charter);
-        if charter.lock() == Lock::Broken {
+        let cluster_settings = cluster_settings.unwrap_or_else(|| node.known().borrow().cluster_settings);
+        if cluster_settings.lock() == Lock::Broken {
             warnings.push(warning(
                 &codes::LOCK_BROKEN,
                 "the change lock was broken; the audit log has the actor and reason".to_owned(),

@@ -14,7 +14,7 @@ use crate::partition::messages::Unavailable;
 
 /// The cluster's health findings.
 pub(super) async fn findings(node: &Node) -> Result<Vec<Finding>, Unavailable> {
-    let is_unused = node.is_one_of_several() && node.known().borrow().charter.drills_version == 0;
+    let is_unused = node.is_one_of_several() && node.known().borrow().cluster_settings.drills_version == 0;
     let all = if is_unused { Drills::default() } else { node.drills(None).await? };
     let now = node.now();
     let active = all.faults.iter().filter(|it| it.is_active(now)).map(|it| {

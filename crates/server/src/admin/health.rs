@@ -100,7 +100,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
             detail,
         ));
     }
-    if layout.charter.edition() < EDITION {
+    if layout.cluster_settings.edition() < EDITION {
         let detail = "some nodes run an older version, so new features are not active yet";
         found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
             "versions",

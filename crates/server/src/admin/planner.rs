@@ -49,7 +49,7 @@ const NAME_DIGITS: usize = 32;
 
 /// Fails if the change lock is set. The catalog enforces it too, but a dry run never reaches the catalog.
 pub fn check_unlocked(layout: &Layout) -> Result<(), AdminError> {
-    match layout.charter.lock() {
+    match layout.cluster_settings.lock() {
         Lock::Locked => Err(AdminError::Locked),
         Lock::Open | Lock::Broken => Ok(()),
     }
@@ -84,7 +84,7 @@ pub async fn plan<C: PlanContext>(
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
-    steps.extend(plan_settings(&layout.charter, wanted));
+    steps.extend(plan_settings(&layout.cluster_settings, wanted));
     Ok(steps)
 }
 
@@ -329,19 +329,19 @@ fn plan_state(layout: &Layout, node: &NodeView, wanted: NodeSpecState) -> Option
     Some(step((verb, &node.name), String::new(), danger, set))
 }
 
-fn plan_settings(charter: &ClusterSettings, wanted: &Specification) -> Option<Step> {
-    let was_locked = charter.lock() == Lock::Locked;
+fn plan_settings(cluster_settings: &ClusterSettings, wanted: &Specification) -> Option<Step> {
+    let was_locked = cluster_settings.lock() == Lock::Locked;
     let is_locked = wanted.locked.unwrap_or(was_locked);
-    let needs_approval = wanted.two_person_approval.unwrap_or(charter.needs_approval);
+    let needs_approval = wanted.two_person_approval.unwrap_or(cluster_settings.needs_approval);
     // A specification that sets `locked` either way clears a broken lock.
-    let clears_broken_lock = charter.lock() == Lock::Broken && wanted.locked.is_some();
-    if (is_locked, needs_approval) == (was_locked, charter.needs_approval) && !clears_broken_lock {
+    let clears_broken_lock = cluster_settings.lock() == Lock::Broken && wanted.locked.is_some();
+    if (is_locked, needs_approval) == (was_locked, cluster_settings.needs_approval) && !clears_broken_lock {
         return None;
     }
     let dangers = [
         (was_locked && !is_locked, "operators can change task hubs and nodes without a plan"),
         (
-            charter.needs_approval && !needs_approval,
+            cluster_settings.needs_approval && !needs_approval,
             "irreversible operations no longer need two-person approval",
         ),
     ];
@@ -356,7 +356,7 @@ fn plan_settings(charter: &ClusterSettings, wanted: &Specification) -> Option<St
 /// just before applying reveals any difference.
 pub fn summarize(layout: &Layout, wanted: &Specification, steps: &[Step]) -> ChangePlan {
     let changes = steps.iter().map(|(change, _)| change.clone()).collect::<Vec<_>>();
-    let all = serde_json::json!([layout.charter.version, changes, wanted]).to_string();
+    let all = serde_json::json!([layout.cluster_settings.version, changes, wanted]).to_string();
     let name: String = blake3::hash(all.as_bytes()).to_hex().chars().take(NAME_DIGITS).collect();
     let is_there = |hub: &&HubView| hub.deleted.is_none();
     let unnamed = layout.hubs.iter().filter(is_there).map(|hub| hub.name.clone());

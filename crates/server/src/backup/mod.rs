@@ -116,12 +116,16 @@ impl BackupService {
     /// Waits without polling until the cluster first enables a backup or starts a restore.
     async fn until_in_use(&self) {
         if self.node.is_one_of_several() {
-            let _closed =
-                self.node.known().wait_for(|layout| layout.charter.backup_generation > 0).await.is_err();
+            let _closed = self
+                .node
+                .known()
+                .wait_for(|layout| layout.cluster_settings.backup_generation > 0)
+                .await
+                .is_err();
             return;
         }
         let mut commands = self.node.catalog_commands();
-        while self.node.charter().await.is_ok_and(|it| it.backup_generation == 0)
+        while self.node.cluster_settings().await.is_ok_and(|it| it.backup_generation == 0)
             && commands.changed().await.is_ok()
         {}
     }

@@ -35,9 +35,9 @@ pub(super) async fn run(service: &BackupService) {
 async fn next_version(node: &Node, seen: u64) -> u64 {
     let (mut known, mut commands) = (node.known(), node.catalog_commands());
     loop {
-        let mut version = known.borrow_and_update().charter.drills_version;
+        let mut version = known.borrow_and_update().cluster_settings.drills_version;
         if !node.is_one_of_several() {
-            version = Box::pin(node.charter()).await.map_or(seen, |it| it.drills_version);
+            version = Box::pin(node.cluster_settings()).await.map_or(seen, |it| it.drills_version);
         }
         if version != seen {
             return version;

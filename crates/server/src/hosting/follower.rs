@@ -37,8 +37,8 @@ pub(super) async fn run(agent: &Arc<Agent>) {
 /// Reads the services unless their version is still `applied`. Returns that version.
 async fn refresh(agent: &Arc<Agent>, applied: u64, cache: &mut OnDisk) -> Result<u64, Unavailable> {
     let node: &Node = &agent.node;
-    let last_read = node.known().borrow().charter;
-    let settings = if node.is_one_of_several() { last_read } else { node.charter().await? };
+    let last_read = node.known().borrow().cluster_settings;
+    let settings = if node.is_one_of_several() { last_read } else { node.cluster_settings().await? };
     if settings.services_version != applied {
         let services = Box::pin(node.unless_older(node.services())).await?;
         node.cache_services(cache, &services);

@@ -144,7 +144,7 @@ impl Node {
                     return Err(HubError::NotFound(name.to_owned()));
                 }
                 // Check first: each refusal would add an audit event, and callers retry constantly.
-                if self.charter().await?.lock() == Lock::Locked {
+                if self.cluster_settings().await?.lock() == Lock::Locked {
                     return Err(HubError::Barred(catalog::Refusal::Locked));
                 }
                 let hubs = &self.config.hubs;

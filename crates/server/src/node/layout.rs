@@ -70,8 +70,8 @@ impl Node {
     /// The layout, for pollers: skips the per-hub queries while the catalog is unchanged.
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Concurrently, so that the catalog leader needs only one quorum check.
-        let ((charter, nodes), hubs, mut placements, position) = tokio::try_join!(
-            biased; self.chartered(), self.hubs(), self.placements(CATALOG), self.catalog_position()
+        let ((cluster_settings, nodes), hubs, mut placements, position) = tokio::try_join!(
+            biased; self.settings_and_nodes(), self.hubs(), self.placements(CATALOG), self.catalog_position()
         )?;
         let at = self.platform.clock.monotonic();
         let holds = last.take().filter(|last| {
@@ -93,7 +93,7 @@ impl Node {
         let (absent, mut queued) = (Absent { full, ..self.absent(&nodes) }, self.hearing.queued());
         queued.insert(self.gateway().me(), self.queued.waiting());
         let mut layout =
-            Layout { charter, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };
+            Layout { cluster_settings, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };
         layout.add_placements(placements);
         Ok(layout)
     }
@@ -185,22 +185,22 @@ impl Node {
     }
 
     /// Reads the cluster settings.
-    pub async fn charter(&self) -> Result<ClusterSettings, Unavailable> {
-        Ok(self.chartered().await?.0)
+    pub async fn cluster_settings(&self) -> Result<ClusterSettings, Unavailable> {
+        Ok(self.settings_and_nodes().await?.0)
     }
 
     /// Whether the cluster version has reached `edition`. Asks the catalog unless this node knows that already.
     pub async fn has_edition(&self, edition: u32) -> Result<bool, Unavailable> {
         let agreed = self.gateway().agreed();
         if edition > agreed.edition() {
-            agreed.hear(self.charter().await?.edition());
+            agreed.hear(self.cluster_settings().await?.edition());
         }
         Ok(edition <= agreed.edition())
     }
 
-    async fn chartered(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
+    async fn settings_and_nodes(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
         match self.ask_catalog(Query::Nodes).await? {
-            QueryResult::Nodes(charter, nodes) => Ok((charter, nodes)),
+            QueryResult::Nodes(cluster_settings, nodes) => Ok((cluster_settings, nodes)),
             _ => Err(mismatch()),
         }
     }

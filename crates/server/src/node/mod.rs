@@ -158,7 +158,7 @@ impl Node {
         // (`cluster::reconciler`).
         if !node.is_one_of_several() {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
-            node.gateway().agreed().hear(layout.charter.edition());
+            node.gateway().agreed().hear(layout.cluster_settings.edition());
             node.raise_edition(&layout).await;
             node.open_hubs().await?;
             node.ready.send_replace(true);

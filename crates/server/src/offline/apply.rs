@@ -179,7 +179,7 @@ impl Installer<'_> {
         dir.write(CREDENTIALS_FILE, &plan.credentials.0.encode_to_vec())?;
         dir.identity().remember(&NodeRecord {
             nodes: layout.nodes.iter().map(|it| (it.id, it.address.clone())).collect(),
-            gone: (1..=layout.charter.last_node)
+            gone: (1..=layout.cluster_settings.last_node)
                 .map(NodeId)
                 .filter(|id| layout.node(*id).is_none())
                 .collect(),

@@ -112,7 +112,12 @@ impl Catalog {
             for hub in &hubs {
                 placements.extend(catalog::placements_by_name(rows, hub.id, &hub.name)?);
             }
-            let mut layout = Layout { charter: catalog::charter(rows)?, nodes, hubs, ..Layout::default() };
+            let mut layout = Layout {
+                cluster_settings: catalog::cluster_settings(rows)?,
+                nodes,
+                hubs,
+                ..Layout::default()
+            };
             layout.add_placements(placements);
             Ok(layout)
         })

@@ -72,10 +72,14 @@ impl Merged {
             stored.entry(replica.group()).or_default().push(view);
         }
         let fences = fences(reports, layouts.iter().chain([&catalog.layout()?]));
-        let caches =
-            Vec::from_iter(layouts.iter().map(|Layout { charter, nodes, hubs, placements, .. }| {
-                CachedLayout { settings: *charter, nodes, hubs, placements }
-            }));
+        let caches = Vec::from_iter(layouts.iter().map(
+            |Layout { cluster_settings, nodes, hubs, placements, .. }| CachedLayout {
+                settings: *cluster_settings,
+                nodes,
+                hubs,
+                placements,
+            },
+        ));
         let mut changes = catalog.run(|rows| refound::merge(rows, &caches, &stored))?;
         let credentials = informed().filter_map(|it| it.credentials.clone()?.0.credentials());
         if let Some((heard_at, cached)) = credentials.max_by_key(|(heard_at, _)| *heard_at) {

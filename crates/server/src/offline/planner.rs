@@ -198,9 +198,9 @@ impl Planner<'_> {
             lineage: self.lineage(),
             at: Timestamp::ZERO.plus(self.now).into(),
             survivors: self.survivors(),
-            last_node: layout.charter.last_node,
+            last_node: layout.cluster_settings.last_node,
             backup_cluster: catalog.run(|rows| catalog::backup::backups(rows))?.cluster,
-            audit_number: layout.charter.last_deed.map_or(0, |last| last.number),
+            audit_number: layout.cluster_settings.last_deed.map_or(0, |last| last.number),
         };
         let credentials = QueryResult::Credentials(catalog.run(|rows| catalog::credentials(rows))?);
         Ok(Plan {
@@ -218,7 +218,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, new: &Layout, jobs: &[RecoveryJob], leases: &[Lease]) -> Vec<String> {
-        let (edition, founder) = (self.old.layout.charter.edition(), &self.founder.name);
+        let (edition, founder) = (self.old.layout.cluster_settings.edition(), &self.founder.name);
         let mut warnings = Vec::new();
         let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(

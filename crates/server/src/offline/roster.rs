@@ -36,7 +36,8 @@ pub(super) fn dead(
     declared: &[String],
 ) -> Result<Vec<DeadNode>, Refusal> {
     // A node may know the address of a peer that joined after its last layout.
-    let unnamed = reports.iter().flat_map(|it| &it.peers).filter(|(id, _)| **id > layout.charter.last_node);
+    let unnamed =
+        reports.iter().flat_map(|it| &it.peers).filter(|(id, _)| **id > layout.cluster_settings.last_node);
     let nodes = unnamed.map(|(id, address)| (*id, id.to_string(), address.clone()));
     let nodes = nodes.chain(layout.nodes.iter().map(|it| (it.id.0, it.name.clone(), it.address.clone())));
     let mut others: BTreeMap<u64, DeadNode> =

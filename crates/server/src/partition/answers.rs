@@ -132,7 +132,7 @@ impl Partition {
             Query::Hubs => QueryResult::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
             Query::Nodes => {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
-                QueryResult::Nodes(self.see(catalog::charter)?, nodes)
+                QueryResult::Nodes(self.see(catalog::cluster_settings)?, nodes)
             }
             Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),

@@ -32,7 +32,8 @@ pub(super) async fn run(service: &BackupService) {
     let (node, mut known, mut logged) = (service.node(), service.node().known(), BTreeMap::new());
     while known.wait_for(|it| it.hubs.iter().any(has_policy)).await.is_ok() {
         tokio::time::sleep(POLL_EVERY).await;
-        let has_work = known.borrow().charter.recovery_version > 0 || !node.lost_quorums().is_empty();
+        let has_work =
+            known.borrow().cluster_settings.recovery_version > 0 || !node.lost_quorums().is_empty();
         if !has_work || !node.leads_catalog() {
             continue;
         }

@@ -94,7 +94,7 @@ pub async fn plan(
         job.partitions.push(PartitionRecovery::planned(partition, selection));
     }
     situation.check_copies(request)?;
-    job.plan = hash(&job, layout.charter.edition());
+    job.plan = hash(&job, layout.cluster_settings.edition());
     if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
         return Err(stale(name));
     }
@@ -221,7 +221,7 @@ impl Situation<'_> {
                 ))
             })?);
         }
-        let (needed, why) = if self.layout.charter.edition() < RECOVERY_SINCE {
+        let (needed, why) = if self.layout.cluster_settings.edition() < RECOVERY_SINCE {
             (lost.clone(), "recovery must raise the cluster version, which waits for the unreachable nodes")
         } else {
             (
@@ -284,7 +284,7 @@ impl Situation<'_> {
             (!dead.is_empty()).then(|| {
                 format!("You attest that {dead} can never run again. They are removed, with any writes queued on them.")
             }),
-            (self.layout.charter.edition() < RECOVERY_SINCE).then(|| {
+            (self.layout.cluster_settings.edition() < RECOVERY_SINCE).then(|| {
                 format!("The cluster version rises to {RECOVERY_SINCE} despite any hold, which rules out a rollback.")
             }),
             job.accept_single_copy.then(|| "The partitions may accept writes while they have one replica.".to_owned()),
@@ -303,7 +303,7 @@ pub async fn start(service: &BackupService, plan: &Plan, by: &str) -> Result<Rec
         let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
         node.note_deed(by, deed(APPROVAL_VERB, name, &detail)).await?;
     }
-    if plan.layout.charter.edition() < RECOVERY_SINCE {
+    if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
         // Each node has either reported, which older versions cannot, or is attested dead.
         let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
         node.change_catalog(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes })).await?;

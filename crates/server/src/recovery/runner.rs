@@ -41,9 +41,9 @@ pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
     let discover = async {
         let (mut known, mut seen, mut started) = (node.known(), 0, BTreeSet::new());
         while let Ok(version) = known
-            .wait_for(|it| it.charter.recovery_version != seen)
+            .wait_for(|it| it.cluster_settings.recovery_version != seen)
             .await
-            .map(|it| it.charter.recovery_version)
+            .map(|it| it.cluster_settings.recovery_version)
         {
             let Ok(jobs) = node.recoveries().await else {
                 tokio::time::sleep(POLL_EVERY).await;
@@ -69,11 +69,11 @@ pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
 async fn drive(service: Arc<BackupService>, mut job: RecoveryJob) {
     let (node, mut known) = (service.node(), service.node().known());
     while job.is_running() {
-        let version = known.borrow().charter.recovery_version;
+        let version = known.borrow().cluster_settings.recovery_version;
         match Box::pin(round(&service, &mut job)).await {
             Ok(true) => node.catalog_moved(),
             Ok(false) => {
-                let moved = known.wait_for(|it| it.charter.recovery_version != version);
+                let moved = known.wait_for(|it| it.cluster_settings.recovery_version != version);
                 let _either = tokio::time::timeout(POLL_EVERY, moved).await.is_ok();
             }
             Err(why) => {

@@ -59,7 +59,7 @@ pub fn layout() -> Layout {
         origin: None,
     };
     Layout {
-        charter: ClusterSettings::default(),
+        cluster_settings: ClusterSettings::default(),
         heard_at: std::time::Duration::ZERO,
         absent: Absent::default(),
         planned: Vec::new(),

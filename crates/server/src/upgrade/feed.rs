@@ -31,14 +31,15 @@ impl<'a> Feed<'a> {
     pub(super) async fn read(&mut self) -> Option<Vec<Upgrade>> {
         let (seen, is_single) = (self.version, !self.node.is_one_of_several());
         let known = &mut self.known;
-        let changed = async { known.wait_for(|it| it.charter.upgrades_version != seen).await.is_ok() };
+        let changed =
+            async { known.wait_for(|it| it.cluster_settings.upgrades_version != seen).await.is_ok() };
         tokio::select! {
             biased;
             _ = changed => {}
             _ = self.commands.changed(), if is_single => {}
             () = tokio::time::sleep(POLL_EVERY), if self.is_polling => {}
         }
-        self.version = self.known.borrow().charter.upgrades_version;
+        self.version = self.known.borrow().cluster_settings.upgrades_version;
         let upgrades = Box::pin(self.node.upgrades()).await.ok();
         self.is_polling =
             upgrades.as_ref().is_none_or(|all| all.iter().any(|it| it.is_active() && !it.progress.paused));

@@ -24,7 +24,7 @@ fn allow(action: Kind, nodes: Vec<String>) -> UpgradeStep {
 pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, UpgradeError> {
     let upgrades = node.upgrades().await?;
     let layout = Box::pin(node.layout()).await?;
-    if layout.charter.edition() < UPGRADES_SINCE {
+    if layout.cluster_settings.edition() < UPGRADES_SINCE {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     let only = only.map(|name| find_node(&layout, name)).transpose()?;

@@ -46,7 +46,9 @@ pub async fn intervene(
     };
     if request == Request::Rollback {
         start::check_unblocked(&upgrades, upgrade)?;
-        if upgrade.progress.phase() == Phase::Completed && node.charter().await?.lock() == Lock::Locked {
+        if upgrade.progress.phase() == Phase::Completed
+            && node.cluster_settings().await?.lock() == Lock::Locked
+        {
             return Err(AdminError::Locked.into());
         }
     }

@@ -163,7 +163,7 @@ pub async fn upgrade_service(
         return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
     }
     let layout = Box::pin(node.layout()).await?;
-    if layout.charter.lock() == Lock::Locked {
+    if layout.cluster_settings.lock() == Lock::Locked {
         return Err(AdminError::Locked.into());
     }
     upgrade.previous = service.current;

@@ -152,7 +152,9 @@ impl World {
         let Some(control) = self.control(life) else { return Ok(()) };
         let (layout, missing) = &mut control.reading;
         match answer {
-            QueryResult::Nodes(charter, nodes) => (layout.charter, layout.nodes) = (charter, nodes),
+            QueryResult::Nodes(cluster_settings, nodes) => {
+                (layout.cluster_settings, layout.nodes) = (cluster_settings, nodes)
+            }
             QueryResult::Hubs(hubs) => layout.hubs = hubs,
             QueryResult::Placements(placements) => layout.add_placements(placements),
             _ => {}

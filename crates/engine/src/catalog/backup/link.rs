@@ -286,7 +286,7 @@ impl State<'_> {
         self.restored_lease(id, &command, adopted, None)?;
         let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: *lease_ms };
         self.store_with_link(&mut row, Some(config))?;
-        self.meta.charter.get_or_insert_default().version += 1;
+        self.meta.cluster_settings.get_or_insert_default().version += 1;
         self.effects.push(Effect::Open(row.view()));
         Ok(None)
     }
@@ -299,7 +299,7 @@ impl State<'_> {
         }
         self.tx.remove(rows::hub_key(&name))?;
         row.deleted = Some(self.at.into());
-        self.meta.charter.get_or_insert_default().version += 1;
+        self.meta.cluster_settings.get_or_insert_default().version += 1;
         self.effects.push(Effect::Close(HubId(row.number)));
         self.store_with_link(&mut row, None)
     }

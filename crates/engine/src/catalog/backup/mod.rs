@@ -177,7 +177,7 @@ impl State<'_> {
     }
 
     fn next_backup_generation(&mut self) -> u64 {
-        let settings = self.meta.charter.get_or_insert_default();
+        let settings = self.meta.cluster_settings.get_or_insert_default();
         settings.backup_generation += 1;
         settings.backup_generation
     }

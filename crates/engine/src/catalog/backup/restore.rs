@@ -124,7 +124,7 @@ impl State<'_> {
             self.store(&HubRow { name: job.replaced_name(), deleted: Some(self.at.into()), ..old })?;
         }
         self.store(&row)?;
-        self.meta.charter.get_or_insert_default().version += 1;
+        self.meta.cluster_settings.get_or_insert_default().version += 1;
         self.effects.push(Effect::Open(row.view()));
         Ok(None)
     }

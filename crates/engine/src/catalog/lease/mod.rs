@@ -272,9 +272,13 @@ impl State<'_> {
             began: moved.began,
             ended: self.at.into(),
             pause_ms: told.pause_ms,
-            open: told.open.filter(|_| self.charter().edition() > 1),
+            open: told.open.filter(|_| self.cluster_settings().edition() > 1),
             unsettled: Vec::new(),
-            positions: if self.charter().edition() > 1 { told.positions.clone() } else { Vec::new() },
+            positions: if self.cluster_settings().edition() > 1 {
+                told.positions.clone()
+            } else {
+                Vec::new()
+            },
         };
         self.tx.put(lease_change_key(hub, receipt.epoch), &receipt)
     }

@@ -48,7 +48,7 @@ pub struct RecordUnknownWrites {
 impl State<'_> {
     /// Repeating the command has no effect.
     pub(in crate::catalog) fn note_unsettled(&mut self, command: &RecordUnknownWrites) -> Loaded<Reply> {
-        let edition = self.charter().edition();
+        let edition = self.cluster_settings().edition();
         let is_write = |write: &UnknownWrite| {
             (1..=VERB_BYTES_MAX).contains(&write.verb.len())
                 && InstanceId::parse_in(edition, &write.instance).is_ok()

@@ -122,7 +122,7 @@ impl State<'_> {
     }
 
     fn store_recovery(&mut self, job: &RecoveryJob) -> Loaded<Reply> {
-        self.meta.charter.get_or_insert_default().recovery_version += 1;
+        self.meta.cluster_settings.get_or_insert_default().recovery_version += 1;
         self.tx.put(key(job.id), job).map(|()| Reply::Noted)
     }
 
@@ -130,7 +130,7 @@ impl State<'_> {
     pub(super) fn is_recovering(&self, hub: HubId, partition: PartitionId) -> Loaded<bool> {
         let covers =
             |it: &RecoveryJob| it.hub == hub.0 && it.is_founding() && it.partition(partition.0).is_some();
-        Ok(self.charter().recovery_version > 0 && jobs(&self.tx)?.iter().any(covers))
+        Ok(self.cluster_settings().recovery_version > 0 && jobs(&self.tx)?.iter().any(covers))
     }
 }
 

@@ -92,7 +92,7 @@ impl State<'_> {
         meta.hubs = plan.stored.keys().map(|(hub, _)| hub.0).fold(meta.hubs, u32::max) + HUB_LEAP;
         meta.replicas =
             replicas.map(|it| it.replica % WITNESSES_FROM).fold(meta.replicas, u64::max) + COUNTER_LEAP;
-        let settings = meta.charter.get_or_insert_default();
+        let settings = meta.cluster_settings.get_or_insert_default();
         settings.agreed = EDITION;
         settings.version += COUNTER_LEAP;
         if settings.services_version > 0 {

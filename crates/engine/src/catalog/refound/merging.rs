@@ -94,11 +94,11 @@ impl State<'_> {
             }
             None => false,
         };
-        Ok(lacks_event || cached.version > self.charter().version)
+        Ok(lacks_event || cached.version > self.cluster_settings().version)
     }
 
     fn adopt_settings(&mut self, cached: ClusterSettings) {
-        self.meta.charter = Some(ClusterSettings { last_node: 0, last_deed: None, ..cached });
+        self.meta.cluster_settings = Some(ClusterSettings { last_node: 0, last_deed: None, ..cached });
     }
 
     fn merge_nodes(

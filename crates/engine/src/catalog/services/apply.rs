@@ -149,7 +149,7 @@ impl State<'_> {
 
     /// Writes the row, and makes the nodes read the services again.
     pub(in crate::catalog) fn store_service(&mut self, service: &Service) -> Loaded<()> {
-        self.meta.charter.get_or_insert_default().services_version += 1;
+        self.meta.cluster_settings.get_or_insert_default().services_version += 1;
         self.tx.put(service_key(&service.name), service)
     }
 
@@ -166,7 +166,7 @@ impl State<'_> {
         service.labels.clone_from(&command.labels);
         service.instances = command.instances;
         // From the cluster-wide counter, so that a purged and recreated service repeats no revision.
-        service.revision = self.charter().services_version.max(service.revision) + 1;
+        service.revision = self.cluster_settings().services_version.max(service.revision) + 1;
         if let Some(definition) = &command.definition {
             let version = service.add_version(Definition::clone(definition), self.at);
             service.current = version;

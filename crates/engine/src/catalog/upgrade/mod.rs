@@ -88,8 +88,11 @@ pub fn upgrades(rows: &WorkingSet) -> Result<Vec<Upgrade>, Needs> {
 impl State<'_> {
     pub(super) fn begin_upgrade(&mut self, command: &BeginUpgrade) -> Loaded<Reply> {
         let earlier = all(&self.tx)?;
-        let mut upgrade =
-            Upgrade { began: self.at.into(), previous: self.charter().edition(), ..command.upgrade.clone() };
+        let mut upgrade = Upgrade {
+            began: self.at.into(),
+            previous: self.cluster_settings().edition(),
+            ..command.upgrade.clone()
+        };
         if upgrade.id != earlier.last().map_or(1, |it| it.id + 1)
             || earlier.iter().any(|it| it.blocks(&upgrade))
         {
@@ -126,7 +129,7 @@ impl State<'_> {
         // A recovery raises the cluster version despite a hold, and the previous release cannot run afterwards.
         let is_too_late = upgrade.is_cluster()
             && upgrade.progress.phase() == Phase::RollingBack
-            && upgrade.previous != self.charter().edition();
+            && upgrade.previous != self.cluster_settings().edition();
         if is_too_late || (upgrade.is_active() && stored.iter().any(|it| it.blocks(&upgrade))) {
             return Ok(outdated);
         }
@@ -161,7 +164,7 @@ impl State<'_> {
         if service.current != before.current {
             // Changes and plans that were derived from the other version are out of date.
             service.revision += 1;
-            self.meta.charter.get_or_insert_default().version += 1;
+            self.meta.cluster_settings.get_or_insert_default().version += 1;
         }
         if service != before {
             self.store_service(&service)?;
@@ -171,7 +174,7 @@ impl State<'_> {
 
     fn store_upgrade(&mut self, mut upgrade: Upgrade) -> Loaded<Reply> {
         upgrade.revision += 1;
-        self.meta.charter.get_or_insert_default().upgrades_version += 1;
+        self.meta.cluster_settings.get_or_insert_default().upgrades_version += 1;
         self.tx.put(key(upgrade.id), &upgrade).map(|()| Reply::Noted)
     }
 

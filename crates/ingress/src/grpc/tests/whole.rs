@@ -29,11 +29,11 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
 
     let bench = Bench::new().await;
     let node = Arc::clone(&bench.node);
-    let set_charter = async |lock: Lock| {
+    let set_cluster_settings = async |lock: Lock| {
         let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval: true });
         let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
         let step: &Audited = &step;
-        let version = node.charter().await.expect("an answer").version;
+        let version = node.cluster_settings().await.expect("an answer").version;
         let plan = ApplyPlan {
             token: version.to_string().into(),
             version,
@@ -47,7 +47,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
         bench.client.clone().create_task_hub(wipe).await.map(drop).map_err(|status| status.code())
     };
     bench.start("a", "n").await;
-    set_charter(Lock::Open).await;
+    set_cluster_settings(Lock::Open).await;
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
     assert!(bench.get("a").await.is_some(), "it works while a second person is asked");
     let approve = audited("bob", Command::Approve(Approve { number: 1 }));
@@ -56,7 +56,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
     assert!(bench.get("a").await.is_none());
 
     node.delete_hub("default", "ann").await.expect("it is deleted");
-    set_charter(Lock::Locked).await;
+    set_cluster_settings(Lock::Locked).await;
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
     assert_eq!(node.approvals().await.expect("an answer"), [], "its removal was not tried");
     drop(node);

@@ -100,7 +100,7 @@ async fn replicate(
         }
         check_unlocked(&layout)?;
         // Omitted fields are sent as they were read. The version keeps them from undoing a concurrent change.
-        let command = SetReplication { version: Some(layout.charter.version), ..(&after).into() };
+        let command = SetReplication { version: Some(layout.cluster_settings.version), ..(&after).into() };
         let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };
         if done != Err(Refusal::PlanOutdated) {
             return done.map(|()| JsonBody(crate::http::convert::hub(&after, None))).map_err(not_changed);

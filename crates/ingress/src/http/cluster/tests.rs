@@ -108,7 +108,7 @@ async fn node_is_drained_only_if_all_its_replicas_can_move() {
 #[tokio::test]
 async fn locked_cluster_accepts_a_drain_only_for_a_node_that_a_plan_drained() {
     let mut fake = Fake::default();
-    fake.layout.charter.lock = engine::catalog::Lock::Locked.into();
+    fake.layout.cluster_settings.lock = engine::catalog::Lock::Locked.into();
     fake.layout.nodes[1].state = NodeState::Draining;
     let api = Api::new(fake);
     let drain = async |rest: &str| {
@@ -416,7 +416,7 @@ async fn drain_is_not_applied_on_an_outdated_check() {
     for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
         let mut fake = Fake::default();
         fake.layout.placements[1].replicas.truncate(2);
-        fake.layout.charter =
+        fake.layout.cluster_settings =
             ClusterSettings { agreed: engine::catalog::EDITION, version, ..ClusterSettings::default() };
         let reached = Api::new(fake).plain("POST", &format!("/api/v1/nodes/n3/drain{query}")).await;
         assert_eq!(reached.status.as_u16(), status, "{}", reached.text);

@@ -148,7 +148,7 @@ impl BackupService {
         // Each restore that finishes meanwhile changes the version that a plan must name.
         let mut outcome = Ok(());
         for _ in 0..=jobs.len() {
-            let version = self.node.charter().await?.version;
+            let version = self.node.cluster_settings().await?.version;
             let import = ApplyPlan { token: self.nonce(), version, steps: steps.clone(), request: None };
             outcome = self.node.change_catalog("", Command::ApplyPlan(import)).await.map(drop);
             if outcome.is_ok() {

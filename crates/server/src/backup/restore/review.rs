@@ -165,7 +165,7 @@ impl BackupService {
         let mut jobs = self.node.backups().await?.restores;
         jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
         let (needs_approval, approvals) =
-            (self.node.charter().await?.needs_approval, self.replacement_approvals(by).await?);
+            (self.node.cluster_settings().await?.needs_approval, self.replacement_approvals(by).await?);
         let is_cleared = |plan: &&RestorePlan| {
             let (_, on, detail) = plan.job.audit_text();
             let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();

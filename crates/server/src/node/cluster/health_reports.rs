@@ -104,7 +104,7 @@ mod tests {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let (mut known, mut last) = (member.node.known(), None);
-        let raised = known.wait_for(|layout| layout.charter.edition() >= REPORTS_SINCE);
+        let raised = known.wait_for(|layout| layout.cluster_settings.edition() >= REPORTS_SINCE);
         drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
         assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
         member.node.metrics().log.disk_full.set(1);

@@ -60,7 +60,7 @@ impl Node {
     pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
         // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
         // because the raise cannot be undone.
-        let is_new = self.charter().await.is_ok_and(|settings| settings.edition() == 1);
+        let is_new = self.cluster_settings().await.is_ok_and(|settings| settings.edition() == 1);
         if !is_new && !Box::pin(self.raise_unless_held(raise.clone())).await {
             return;
         }

@@ -125,7 +125,7 @@ impl<'a> Driver<'a> {
             }
             Action::Configure(layout) => {
                 node.hearing.leasing.know(&layout);
-                node.gateway().agreed().hear(layout.charter.edition());
+                node.gateway().agreed().hear(layout.cluster_settings.edition());
                 Box::pin(node.quarantine_old_lineages(&layout)).await;
             }
             Action::Register(about) => {

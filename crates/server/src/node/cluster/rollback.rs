@@ -20,9 +20,10 @@ impl Node {
             return query.await;
         }
         let previous = self.last_accepted_layout();
-        let (result, charter, placements) =
-            tokio::try_join!(biased; query, self.charter(), self.placements(CATALOG))?;
-        let mut verdict = rollback::check(&Layout { charter, placements, ..Layout::default() }, &previous);
+        let (result, cluster_settings, placements) =
+            tokio::try_join!(biased; query, self.cluster_settings(), self.placements(CATALOG))?;
+        let mut verdict =
+            rollback::check(&Layout { cluster_settings, placements, ..Layout::default() }, &previous);
         if let Verdict::Unverified(checkpoint) = verdict {
             verdict = rollback::verify(&self.deeds(checkpoint.number - 1, 1).await?, checkpoint);
         }

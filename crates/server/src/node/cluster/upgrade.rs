@@ -74,7 +74,7 @@ impl Node {
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Unavailable> {
         let (held_by, _) = self.upgrade_holder().await?;
         let layout = self.layout().await?;
-        let (version, reported) = (layout.charter.edition(), self.hearing.editions());
+        let (version, reported) = (layout.cluster_settings.edition(), self.hearing.editions());
         let others = layout
             .nodes
             .iter()
@@ -105,7 +105,7 @@ impl Node {
         let status = self.upgrade_status().await?;
         if status.version < EDITION && status.waiting_for.is_empty() {
             let mut known = self.known();
-            let raised = known.wait_for(|layout| layout.charter.edition() >= EDITION);
+            let raised = known.wait_for(|layout| layout.cluster_settings.edition() >= EDITION);
             if tokio::time::timeout(RAISE_WAIT, raised).await.is_ok() {
                 return Ok(self.upgrade_status().await?);
             }

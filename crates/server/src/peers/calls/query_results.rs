@@ -167,7 +167,7 @@ struct WireNodes {
     #[prost(message, repeated, tag = "1")]
     items: Vec<WireNode>,
     #[prost(message, required, tag = "2")]
-    charter: ClusterSettings,
+    cluster_settings: ClusterSettings,
 }
 
 fn found<'a, T, W: Wire + From<&'a T>>(found: Option<&'a T>) -> Found<W> {
@@ -203,8 +203,8 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::FeedLetters(page)) => Kind::FeedLetters(list(page)),
         Ok(QueryResult::Meta(meta)) => Kind::Meta(meta.into()),
         Ok(QueryResult::Hubs(hubs)) => Kind::Hubs(list(hubs)),
-        Ok(QueryResult::Nodes(charter, nodes)) => {
-            Kind::Nodes(WireNodes { items: list(nodes).items, charter: *charter })
+        Ok(QueryResult::Nodes(cluster_settings, nodes)) => {
+            Kind::Nodes(WireNodes { items: list(nodes).items, cluster_settings: *cluster_settings })
         }
         Ok(QueryResult::Placements(placements)) => Kind::Placements(list(placements)),
         Ok(QueryResult::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
@@ -266,9 +266,10 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::FeedLetters(page) => QueryResult::FeedLetters(all(page.items, WireDeadLetter::read)?),
         Kind::Meta(meta) => QueryResult::Meta(Meta::from(meta)),
         Kind::Hubs(hubs) => QueryResult::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
-        Kind::Nodes(nodes) => {
-            QueryResult::Nodes(nodes.charter, all(nodes.items, |node| node.read().map_err(Malformed))?)
-        }
+        Kind::Nodes(nodes) => QueryResult::Nodes(
+            nodes.cluster_settings,
+            all(nodes.items, |node| node.read().map_err(Malformed))?,
+        ),
         Kind::Placements(of) => {
             QueryResult::Placements(of.items.into_iter().map(PlacementView::from).collect())
         }

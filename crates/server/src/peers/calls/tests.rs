@@ -109,7 +109,7 @@ fn hub() -> HubView {
     }
 }
 
-const CHARTER: ClusterSettings = ClusterSettings {
+const CLUSTER_SETTINGS: ClusterSettings = ClusterSettings {
     backup_generation: 3,
     upgrades_version: 6,
     recovery_version: 4,
@@ -381,7 +381,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::FeedLetters(vec![letter()]),
         QueryResult::Meta(meta()),
         QueryResult::Hubs(vec![hub()]),
-        QueryResult::Nodes(CHARTER, vec![node()]),
+        QueryResult::Nodes(CLUSTER_SETTINGS, vec![node()]),
         QueryResult::Placements(vec![placement()]),
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),

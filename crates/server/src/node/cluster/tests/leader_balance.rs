@@ -143,7 +143,7 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let leader = members.remove(leads.expect("one of them has just answered"));
     let node = &members[0].node;
     let mut known = node.known();
-    let raised = known.wait_for(|layout| layout.charter.edition() == catalog::EDITION);
+    let raised = known.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
     drop(tokio::time::timeout(PATIENCE, raised).await.expect("all know request ids"));
     net.cable.swallow_outcomes(true);
     let dies = async {

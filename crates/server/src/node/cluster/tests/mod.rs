@@ -369,7 +369,7 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     let second = first.with_another(&net, 2).await;
     for member in [&first, &second] {
         let mut known = member.node.known();
-        let raised = known.wait_for(|layout| layout.charter.edition() == catalog::EDITION);
+        let raised = known.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
         drop(tokio::time::timeout(PATIENCE, raised).await.expect("both know it"));
         assert_eq!(member.node.gateway().agreed().edition(), catalog::EDITION);
     }
