@@ -32,7 +32,7 @@ pub fn check(now: &Layout, previous: &Layout) -> Verdict {
     {
         return Verdict::RolledBack;
     }
-    match (previous.cluster_settings.last_deed, now.cluster_settings.last_deed) {
+    match (previous.cluster_settings.audit_head, now.cluster_settings.audit_head) {
         (Some(previous), Some(now)) if previous != now && previous.number > 0 => {
             Verdict::Unverified(previous)
         }
@@ -43,7 +43,7 @@ pub fn check(now: &Layout, previous: &Layout) -> Verdict {
 /// Resolves [`Verdict::Unverified`].
 pub fn verify(page: &AuditPage, checkpoint: AuditCheckpoint) -> Verdict {
     let is_found =
-        page.deeds.iter().any(|event| AuditCheckpoint::new(event.number, &event.hash) == checkpoint);
+        page.audit_events.iter().any(|event| AuditCheckpoint::new(event.number, &event.hash) == checkpoint);
     if is_found { Verdict::Current } else { Verdict::RolledBack }
 }
 

@@ -118,7 +118,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::LEASE => is::<Lease>(value),
         catalog::LEASE_CHANGE => is::<LeaseChange>(value),
         catalog::CREDENTIAL => is::<catalog::CredentialRow>(value),
-        catalog::DEED => is::<catalog::AuditEventRow>(value),
+        catalog::AUDIT_EVENT => is::<catalog::AuditEventRow>(value),
         catalog::SERVICE => is::<crate::catalog::services::Service>(value),
         catalog::DRILLS => is::<crate::catalog::drills::Drills>(value),
         catalog::DRILL_REPORT => is::<crate::catalog::drills::StoredReport>(value),

@@ -98,7 +98,7 @@ pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
 /// Another program acquires a singleton before it has expired.
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";
 /// An audit event's hash omits its predecessor.
-pub const DEED_WITHOUT_THE_ONE_BEFORE: &str = "deed-without-the-one-before";
+pub const AUDIT_EVENT_NOT_CHAINED: &str = "deed-without-the-one-before";
 /// A retried catalog change is executed twice.
 pub const CHANGE_DONE_AGAIN: &str = "change-done-again";
 /// A node ignores clock drift relative to the seed nodes.
@@ -175,7 +175,7 @@ pub const ALL: &[&str] = &[
     STALE_PROCESS_COMMITS,
     CONFLICT_KEEPS_EARLIER_WRITES,
     QUEUE_HEAD_UNCHECKED,
-    DEED_WITHOUT_THE_ONE_BEFORE,
+    AUDIT_EVENT_NOT_CHAINED,
     CHANGE_DONE_AGAIN,
     NODE_LEASE_WITHOUT_MARGIN,
     NODE_LEASE_FROM_THE_ANSWER,

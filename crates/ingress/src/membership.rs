@@ -392,8 +392,11 @@ mod tests {
         let again = first.node.register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
         again.expect("the catalog answers").expect("it may say again who it is");
 
-        let deeds = first.node.deeds(0, 100).await.expect("the catalog answers").deeds;
-        let told: Vec<_> = deeds.iter().map(|deed| (&*deed.by, &*deed.verb, &*deed.on)).collect();
+        let audit_events = first.node.audit_events(0, 100).await.expect("the catalog answers").audit_events;
+        let told: Vec<_> = audit_events
+            .iter()
+            .map(|audit_event| (&*audit_event.by, &*audit_event.verb, &*audit_event.on))
+            .collect();
         assert_eq!(told, [("join-token", "register-node", &*name)]);
         drop(admitting);
         first.end(&net).await;

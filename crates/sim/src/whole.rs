@@ -133,6 +133,6 @@ pub(crate) fn settles(world: &mut World) -> Result<(), Violation> {
         world.run(world.now + LOOK_EVERY, |_| false)?;
     }
     world.look_at_spread()?;
-    world.look_at_deeds()?;
+    world.check_audit_log()?;
     world.look_at_all()
 }

@@ -24,10 +24,10 @@ fn a_rolled_back_catalog_deletes_nothing() {
 
     // Its version has caught up, and it has reused the hub's id.
     (now.cluster_settings.version, now.hubs[0].key) = (2, "other".into());
-    previous.cluster_settings.last_deed = Some(AuditCheckpoint::new(5, &[1; 8]));
-    now.cluster_settings.last_deed = Some(AuditCheckpoint::new(4, &[2; 8]));
+    previous.cluster_settings.audit_head = Some(AuditCheckpoint::new(5, &[1; 8]));
+    now.cluster_settings.audit_head = Some(AuditCheckpoint::new(4, &[2; 8]));
     assert_eq!(node.read(previous, now), "ReadAuditEvent");
-    let page = AuditPage { deeds: Vec::new(), last: Link::default() };
+    let page = AuditPage { audit_events: Vec::new(), last: Link::default() };
     assert_eq!(node.step(Event::AuditRead(page)), "CloseContestedHub, ReportRollback");
 }
 

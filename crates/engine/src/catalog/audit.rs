@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use crate::catalog::rows::{self, AuditEventRow, CatalogRow, deed_key, meta_key};
+use crate::catalog::rows::{self, AuditEventRow, CatalogRow, audit_event_key, meta_key};
 use crate::catalog::{
     BreakLock, Command, CreateCredential, Lock, NodeState, Refusal, Reply, State, is_node_name,
 };
@@ -93,7 +93,7 @@ pub struct AuditEventView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditPage {
     /// Events in ascending order.
-    pub deeds: Vec<AuditEventView>,
+    pub audit_events: Vec<AuditEventView>,
     /// The end of the whole log.
     pub last: Link,
 }
@@ -142,16 +142,16 @@ impl std::error::Error for Broken {}
 
 impl Link {
     /// Verifies that `deed` is the unmodified next event, and returns its position.
-    pub fn follow(&self, deed: &AuditEventView) -> Result<Self, Broken> {
-        let next = Self { number: self.number + 1, hash: hash(&self.hash, deed) };
-        let is_next = deed.number == next.number && deed.hash == next.hash;
+    pub fn follow(&self, audit_event: &AuditEventView) -> Result<Self, Broken> {
+        let next = Self { number: self.number + 1, hash: hash(&self.hash, audit_event) };
+        let is_next = audit_event.number == next.number && audit_event.hash == next.hash;
         if is_next { Ok(next) } else { Err(Broken { number: next.number }) }
     }
 }
 
 /// Fields are length-prefixed, so distinct events have distinct encodings.
-fn hash(before: &[u8], deed: &AuditEventView) -> Bytes {
-    let AuditEventView { number, at, by, verb, on, detail, outcome, hash: _ } = deed;
+fn hash(before: &[u8], audit_event: &AuditEventView) -> Bytes {
+    let AuditEventView { number, at, by, verb, on, detail, outcome, hash: _ } = audit_event;
     let numbers =
         [number.to_be_bytes(), at.seconds().to_be_bytes(), (i64::from(at.nanos())).to_be_bytes()].concat();
     let outcome = (*outcome as i32).to_be_bytes();
@@ -172,7 +172,7 @@ impl State<'_> {
         let fits = |(_, on, detail): &(String, String, String)| {
             is_node_name(&audited.by) && on.len() <= TEXT_BYTES_MAX && detail.len() <= DETAIL_BYTES_MAX
         };
-        let Some((verb, on, mut detail)) = deed(command).filter(fits) else {
+        let Some((verb, on, mut detail)) = audit_event(command).filter(fits) else {
             return Ok(Reply::Refused(Refusal::Invalid));
         };
         let nodes = self.meta.nodes;
@@ -205,15 +205,15 @@ impl State<'_> {
             | Reply::Lease(_)
             | Reply::Noted => Outcome::Done,
         };
-        let number = self.meta.deeds + 1;
+        let number = self.meta.audit_events + 1;
         let at = Timestamp::new(self.at.seconds(), self.at.nanos() / 1_000 * 1_000);
         let (by, hash) = (audited.by.clone(), Bytes::new());
-        let mut deed = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
-        let forgets = mutants::active(mutants::DEED_WITHOUT_THE_ONE_BEFORE);
-        deed.hash = self::hash(if forgets { &[] } else { &self.meta.deeds_hash }, &deed);
-        self.tx.insert(deed_key(number), &AuditEventRow::from(&deed));
-        self.meta.deeds = number;
-        self.meta.deeds_hash = deed.hash;
+        let mut audit_event = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
+        let forgets = mutants::active(mutants::AUDIT_EVENT_NOT_CHAINED);
+        audit_event.hash = self::hash(if forgets { &[] } else { &self.meta.audit_hash }, &audit_event);
+        self.tx.insert(audit_event_key(number), &AuditEventRow::from(&audit_event));
+        self.meta.audit_events = number;
+        self.meta.audit_hash = audit_event.hash;
         Ok(reply)
     }
 }
@@ -221,7 +221,7 @@ impl State<'_> {
 /// A command's audit verb, target and detail, or `None` if it cannot be audited. These strings are
 /// hashed into stored rows and must never change.
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
-pub(super) fn deed(command: &Command) -> Option<(String, String, String)> {
+pub(super) fn audit_event(command: &Command) -> Option<(String, String, String)> {
     let plain = |verb: &str, on: &str| Some((verb.to_owned(), on.to_owned(), String::new()));
     match command {
         Command::CreateHub(command) => plain("create-hub", &command.name),
@@ -353,13 +353,13 @@ fn granted(command: &CreateCredential) -> String {
 }
 
 /// Returns the events after number `after`, and the end of the log.
-pub fn deeds(rows: &WorkingSet, after: u64, limit: usize) -> Result<AuditPage, Needs> {
+pub fn audit_events(rows: &WorkingSet, after: u64, limit: usize) -> Result<AuditPage, Needs> {
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
-    let all = Range::all(KeyBuilder::room(rows::DEED), limit);
-    let page = tx.range(&Range { from: deed_key(after.saturating_add(1)), ..all })?;
-    let deeds = page.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes).view()).collect();
-    Ok(AuditPage { deeds, last: Link { number: meta.deeds, hash: meta.deeds_hash } })
+    let all = Range::all(KeyBuilder::room(rows::AUDIT_EVENT), limit);
+    let page = tx.range(&Range { from: audit_event_key(after.saturating_add(1)), ..all })?;
+    let audit_events = page.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes).view()).collect();
+    Ok(AuditPage { audit_events, last: Link { number: meta.audit_events, hash: meta.audit_hash } })
 }
 
 #[cfg(test)]
@@ -373,21 +373,21 @@ mod tests {
             let (by, verb, on, detail) = (text("by"), text("verb"), text("on"), text("how"));
             let at = Timestamp::new(i64::try_from(number).unwrap(), 0);
             let (outcome, hash) = (Outcome::Done, Bytes::new());
-            let mut deed = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
-            deed.hash = hash_of(&mut link, &deed);
-            deed
+            let mut audit_event = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
+            audit_event.hash = hash_of(&mut link, &audit_event);
+            audit_event
         };
         (1..=1_000).map(one).collect()
     }
 
-    fn hash_of(link: &mut Link, deed: &AuditEventView) -> Bytes {
-        *link = Link { number: deed.number, hash: hash(&link.hash, deed) };
+    fn hash_of(link: &mut Link, audit_event: &AuditEventView) -> Bytes {
+        *link = Link { number: audit_event.number, hash: hash(&link.hash, audit_event) };
         link.hash.clone()
     }
 
     /// The event number at which tampering is detected, if it is.
-    fn noticed(deeds: &[AuditEventView], last: &Link) -> Option<u64> {
-        let end = deeds.iter().try_fold(Link::default(), |link, deed| link.follow(deed));
+    fn noticed(audit_events: &[AuditEventView], last: &Link) -> Option<u64> {
+        let end = audit_events.iter().try_fold(Link::default(), |link, audit_event| link.follow(audit_event));
         match end {
             Err(broken) => Some(broken.number),
             Ok(end) if end != *last => Some(end.number + 1),
@@ -398,7 +398,10 @@ mod tests {
     #[test]
     fn edits_deletions_reordering_and_truncation_are_detected() {
         let whole = log();
-        let last = whole.last().map(|deed| Link { number: deed.number, hash: deed.hash.clone() }).unwrap();
+        let last = whole
+            .last()
+            .map(|audit_event| Link { number: audit_event.number, hash: audit_event.hash.clone() })
+            .unwrap();
         assert_eq!(noticed(&whole, &last), None);
         for at in 0..whole.len() {
             let shows = u64::try_from(at).unwrap() + 1;
@@ -419,9 +422,9 @@ mod tests {
 
     #[test]
     fn moving_text_between_fields_changes_the_hash() {
-        let mut deed = log().swap_remove(0);
-        let before = hash(&[], &deed);
-        (deed.by, deed.verb) = ("by1v".to_owned(), "erb1".to_owned());
-        assert_ne!(hash(&[], &deed), before);
+        let mut audit_event = log().swap_remove(0);
+        let before = hash(&[], &audit_event);
+        (audit_event.by, audit_event.verb) = ("by1v".to_owned(), "erb1".to_owned());
+        assert_ne!(hash(&[], &audit_event), before);
     }
 }

@@ -401,7 +401,7 @@ impl State<'_> {
                 | Command::BeginRestore(_)
                 | Command::ChangeLink(_)
         );
-        match is_on_hub.then(|| super::audit::deed(command)).flatten() {
+        match is_on_hub.then(|| super::audit::audit_event(command)).flatten() {
             Some((_, hub, _)) => self.is_scratch(&hub),
             None => Ok(false),
         }

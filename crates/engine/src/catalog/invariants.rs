@@ -47,9 +47,9 @@ pub enum Violation {
     CredentialsAreCounted(String),
     /// An audit event does not chain to its predecessor, or the last one differs from the stored
     /// head.
-    DeedsAreChained(String),
+    AuditEventsAreChained(String),
     /// An audit event was changed or deleted.
-    DeedsStay(String),
+    AuditEventsStay(String),
 }
 
 impl fmt::Display for Violation {
@@ -72,14 +72,14 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
         replica_numbers_are_unique,
         leases_have_their_hub,
         credentials_are_counted,
-        deeds_are_chained,
+        audit_events_are_chained,
     ];
     checks.iter().find_map(|check| check(rows))
 }
 
 /// The first invariant between two states that does not hold. Every row must be in memory.
 pub fn check_between(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
-    let checks = [first_voters_stay, replica_numbers_are_fresh, lease_epochs_rise, deeds_stay];
+    let checks = [first_voters_stay, replica_numbers_are_fresh, lease_epochs_rise, audit_events_stay];
     checks.iter().find_map(|check| check(before, after))
 }
 
@@ -220,21 +220,23 @@ fn credentials_are_counted(rows: &WorkingSet) -> Option<Violation> {
         .then(|| Violation::CredentialsAreCounted(format!("{found}, and {kept} are counted")))
 }
 
-fn deeds_are_chained(rows: &WorkingSet) -> Option<Violation> {
+fn audit_events_are_chained(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
-    let mut deeds = room::<AuditEventRow>(rows, rows::DEED).map(|(_, row)| row.view());
-    let end = deeds.try_fold(Link::default(), |link, deed| link.follow(&deed));
+    let mut audit_events = room::<AuditEventRow>(rows, rows::AUDIT_EVENT).map(|(_, row)| row.view());
+    let end = audit_events.try_fold(Link::default(), |link, audit_event| link.follow(&audit_event));
     match end {
-        Ok(Link { number, hash }) if number == meta.deeds && hash == meta.deeds_hash => None,
-        Ok(end) => Some(Violation::DeedsAreChained(format!("they end with {end:?}, and {meta:?} is kept"))),
-        Err(broken) => Some(Violation::DeedsAreChained(broken.to_string())),
+        Ok(Link { number, hash }) if number == meta.audit_events && hash == meta.audit_hash => None,
+        Ok(end) => {
+            Some(Violation::AuditEventsAreChained(format!("they end with {end:?}, and {meta:?} is kept")))
+        }
+        Err(broken) => Some(Violation::AuditEventsAreChained(broken.to_string())),
     }
 }
 
-fn deeds_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
-    let changed = room::<AuditEventRow>(before, rows::DEED)
+fn audit_events_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
+    let changed = room::<AuditEventRow>(before, rows::AUDIT_EVENT)
         .find(|(key, row)| after.cell(key).flatten().map(decode::<AuditEventRow>).as_ref() != Some(row))?;
-    Some(Violation::DeedsStay(format!("{:?}", changed.1)))
+    Some(Violation::AuditEventsStay(format!("{:?}", changed.1)))
 }
 
 fn meta(rows: &WorkingSet) -> CatalogRow {

@@ -38,7 +38,8 @@ use crate::time::Timestamp;
 
 pub use approvals::{APPROVAL_SECONDS, Approval, Approve, approvals};
 pub use audit::{
-    AuditCheckpoint, AuditEventView, AuditPage, Audited, Broken, Link, Outcome, RecordAuditEvent, deeds,
+    AuditCheckpoint, AuditEventView, AuditPage, Audited, Broken, Link, Outcome, RecordAuditEvent,
+    audit_events,
 };
 pub use command::{
     Command, CreateHub, DeleteHub, Entry, Mode, NodeState, PlaceReplicas, Placed, RegisterNode, RemoveHub,

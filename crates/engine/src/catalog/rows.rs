@@ -29,7 +29,7 @@ pub(crate) const LEASE: u8 = 0xc8;
 pub(crate) const LEASE_CHANGE: u8 = 0xc9;
 pub(crate) const LINK: u8 = 0xcf;
 pub(crate) const CREDENTIAL: u8 = 0xd0;
-pub(crate) const DEED: u8 = 0xd1;
+pub(crate) const AUDIT_EVENT: u8 = 0xd1;
 pub(crate) const APPROVAL: u8 = 0xd2;
 pub(crate) const REPORT: u8 = 0xd3;
 pub(crate) const REQUEST: u8 = 0xd4;
@@ -72,10 +72,10 @@ pub(crate) struct CatalogRow {
     /// The last audit event's number. Invariant: never falls, and there is a row for each number up
     /// to it.
     #[prost(uint64, tag = "31")]
-    pub(crate) deeds: u64,
+    pub(crate) audit_events: u64,
     /// The last audit event's hash.
     #[prost(bytes = "bytes", tag = "32")]
-    pub(crate) deeds_hash: Bytes,
+    pub(crate) audit_hash: Bytes,
     /// The cluster settings.
     #[prost(message, optional, tag = "40")]
     pub(crate) cluster_settings: Option<ClusterSettings>,
@@ -358,16 +358,16 @@ pub(crate) struct AuditEventRow {
 impl Row for AuditEventRow {}
 
 impl From<&AuditEventView> for AuditEventRow {
-    fn from(deed: &AuditEventView) -> Self {
+    fn from(audit_event: &AuditEventView) -> Self {
         Self {
-            number: deed.number,
-            at: deed.at.into(),
-            by: deed.by.clone(),
-            verb: deed.verb.clone(),
-            on: deed.on.clone(),
-            detail: deed.detail.clone(),
-            outcome: deed.outcome.into(),
-            hash: deed.hash.clone(),
+            number: audit_event.number,
+            at: audit_event.at.into(),
+            by: audit_event.by.clone(),
+            verb: audit_event.verb.clone(),
+            on: audit_event.on.clone(),
+            detail: audit_event.detail.clone(),
+            outcome: audit_event.outcome.into(),
+            hash: audit_event.hash.clone(),
         }
     }
 }
@@ -413,8 +413,8 @@ pub(crate) fn credential_key(name: &str) -> Key {
     KeyBuilder::room(CREDENTIAL).text(name).key()
 }
 
-pub(crate) fn deed_key(number: u64) -> Key {
-    KeyBuilder::room(DEED).number(number).key()
+pub(crate) fn audit_event_key(number: u64) -> Key {
+    KeyBuilder::room(AUDIT_EVENT).number(number).key()
 }
 
 pub(crate) fn approval_key(number: u64) -> Key {

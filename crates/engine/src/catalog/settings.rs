@@ -62,7 +62,7 @@ pub struct ClusterSettings {
     pub last_node: u64,
     /// The end of the audit log. Set only in query results; absent from an older node.
     #[prost(message, optional, tag = "6")]
-    pub last_deed: Option<AuditCheckpoint>,
+    pub audit_head: Option<AuditCheckpoint>,
     /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
     #[prost(uint64, tag = "7")]
     pub backup_generation: u64,
@@ -254,6 +254,6 @@ impl State<'_> {
 /// Returns the cluster settings.
 pub fn cluster_settings(rows: &WorkingSet) -> Result<ClusterSettings, Needs> {
     let meta: CatalogRow = Transaction::new(rows).get(&meta_key())?.unwrap_or_default();
-    let last_deed = Some(AuditCheckpoint::new(meta.deeds, &meta.deeds_hash));
-    Ok(ClusterSettings { last_node: meta.nodes, last_deed, ..meta.cluster_settings.unwrap_or_default() })
+    let audit_head = Some(AuditCheckpoint::new(meta.audit_events, &meta.audit_hash));
+    Ok(ClusterSettings { last_node: meta.nodes, audit_head, ..meta.cluster_settings.unwrap_or_default() })
 }

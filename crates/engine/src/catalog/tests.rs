@@ -179,8 +179,9 @@ fn a_retried_change_is_audited_once_and_its_reply_is_kept_for_a_minute() {
     };
     let count =
         |machine: &Machine, room: u8| machine.rows.iter().filter(|(key, _)| key.room() == room).count();
-    let counts =
-        |machine: &Machine| [rows::DEED, rows::REQUEST, rows::REQUEST_AGE].map(|room| count(machine, room));
+    let counts = |machine: &Machine| {
+        [rows::AUDIT_EVENT, rows::REQUEST, rows::REQUEST_AGE].map(|room| count(machine, room))
+    };
     machine.apply(note(1));
     // Each entry is a second later than the one before.
     machine.index += CALL_WINDOW_SECONDS - 1;

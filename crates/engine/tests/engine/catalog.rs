@@ -339,8 +339,8 @@ fn run(machine: &mut Machine, line: &str) -> String {
             let told = |AuditEventView { number, by, verb, on, detail, outcome, hash, .. }| {
                 format!("{number} {by}: {verb} {on} [{detail}] {outcome:?} {:02x?}\n", &hash[..4])
             };
-            let page = machine.see(|rows| deeds(rows, words.number("after"), 100));
-            page.deeds.into_iter().map(told).collect()
+            let page = machine.see(|rows| audit_events(rows, words.number("after"), 100));
+            page.audit_events.into_iter().map(told).collect()
         }
         "placements" => {
             let hub = HubId(words.word(1).parse().unwrap());

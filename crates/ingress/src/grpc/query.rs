@@ -14,7 +14,7 @@ use futures_util::TryFutureExt as _;
 use outlast_proto::durable_task as proto;
 use server::lists::{self, Detail, Place};
 use server::node::Hub;
-use server::node::access::deed;
+use server::node::access::audit_event;
 use server::node::queued::QueueRequest;
 use server::observe::codes;
 use server::peers::bulk;
@@ -251,8 +251,8 @@ pub(super) async fn purge(
 /// Audits a purge by filter and its result. A purge by id is recorded in its partition instead, because it is frequent
 /// and must work while the catalog is unavailable.
 async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
-    let deed = deed(verb, call.hub_name(), &detail);
-    let noted = call.shared.node.note_deed(call.principal.name(), deed).await;
+    let audit_event = audit_event(verb, call.hub_name(), &detail);
+    let noted = call.shared.node.record_audit_event(call.principal.name(), audit_event).await;
     noted.map_err(|error| status::hub(&error))
 }
 

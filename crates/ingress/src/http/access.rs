@@ -213,12 +213,12 @@ async fn audit(
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
     let read = Box::pin(async {
-        let page = app.node()?.deeds(after, limit).await?;
+        let page = app.node()?.audit_events(after, limit).await?;
         // Names are optional, so a failed layout read must not hide the log.
         Ok((page, app.backend.layout().await.unwrap_or_default()))
     });
     let ((page, layout), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
-    let events = page.deeds.iter().map(|view| audit::to_event(view, &layout)).collect();
+    let events = page.audit_events.iter().map(|view| audit::to_event(view, &layout)).collect();
     Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of }))
 }
 

@@ -61,7 +61,7 @@ use engine::id::InstanceId;
 use server::auth::{Action, Principal, Resource, authorize};
 use server::config;
 use server::node::Node;
-use server::node::access::{audited, barred, deed};
+use server::node::access::{audit_event, audited, barred};
 use server::node::credentials::AuthError;
 use server::observe::codes;
 use server::observe::metrics::Metrics;
@@ -131,21 +131,21 @@ impl App {
     }
 
     /// Like [`Self::note`], for operations that must work without the catalog: falls back to the node's log.
-    async fn note_or_log(&self, deed: &str, hub: &str, what: &str) -> Result<(), Problem> {
+    async fn note_or_log(&self, verb: &str, hub: &str, what: &str) -> Result<(), Problem> {
         const AUDIT_WAIT: Duration = Duration::from_secs(1);
         let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
         if !matches!(
-            tokio::time::timeout(AUDIT_WAIT, self.note(deed, hub, what.to_owned())).await,
+            tokio::time::timeout(AUDIT_WAIT, self.note(verb, hub, what.to_owned())).await,
             Ok(Ok(()))
         ) {
-            tracing::warn!(code, by, deed, hub, what, "could not confirm this event in the audit log");
+            tracing::warn!(code, by, deed = verb, hub, what, "could not confirm this event in the audit log");
         }
         Ok(())
     }
 
     /// Records an audit event under the caller's name.
     async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
-        let noting = catalog::Command::RecordAuditEvent(deed(verb, on, &detail));
+        let noting = catalog::Command::RecordAuditEvent(audit_event(verb, on, &detail));
         match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),

@@ -9,7 +9,7 @@ use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, CreateHub, Lock, R
 use engine::time::Timestamp;
 use server::admin::planner::{self, Step};
 use server::auth::{Action, Resource};
-use server::node::access::{audited, barred, deed};
+use server::node::access::{audit_event, audited, barred};
 use server::node::cluster::leases::status::LeaseStatus;
 use server::node::layout::Layout;
 use server::observe::codes;
@@ -72,7 +72,8 @@ async fn apply(
 
 /// Attributes each command to the caller, preceded by an audit event for the plan.
 fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
-    let begun = Command::RecordAuditEvent(deed("apply-plan", plan, &format!("{} changes", steps.len())));
+    let begun =
+        Command::RecordAuditEvent(audit_event("apply-plan", plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
     let step = |command| Audited { by: by.to_owned(), command: Some(command), request: None };
     [begun].into_iter().chain(commands).map(step).collect()

@@ -101,7 +101,7 @@ fn new_user_exposes_a_node_by_following_the_guide() {
         .as_array()
         .expect("a list")
         .iter()
-        .filter_map(|deed| deed["verb"].as_str())
+        .filter_map(|audit_event| audit_event["verb"].as_str())
         .collect();
     assert_eq!(verbs, ["create-hub", "create-credential", "create-credential"]);
     assert_eq!(server.ask(&["audit", "verify"])["schema"], 1);

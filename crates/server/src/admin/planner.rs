@@ -21,7 +21,7 @@ use super::lease_policy::{self, PAUSE_MAX, check_new_sites, check_site, merge_po
 use super::lookup::find_node;
 use super::placement::{self, change_blocker, policy_blocker};
 use super::{AdminError, nodes};
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::cluster::leases::status::LeaseStatus;
 use crate::node::layout::Layout;
 
@@ -209,7 +209,7 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
     let danger = "workers of every site receive the hub's work, without isolation";
     change.danger =
         Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
-    commands.insert(0, Command::RecordAuditEvent(deed("let-every-site-work", hub, "")));
+    commands.insert(0, Command::RecordAuditEvent(audit_event("let-every-site-work", hub, "")));
     (change, commands)
 }
 

@@ -43,7 +43,7 @@ impl BackupService {
     }
 
     async fn publish_changes(&self, published: &mut Published) -> Result<(), BackupError> {
-        let audit_number = self.node.cluster_settings().await?.last_deed.map_or(0, |last| last.number);
+        let audit_number = self.node.cluster_settings().await?.audit_head.map_or(0, |last| last.number);
         if audit_number == published.audit_number {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl BackupService {
     /// Uploads a catalog snapshot to every location that a hub is backed up to, or to `only` that one.
     pub(super) async fn publish_catalog(&self, only: Option<&str>) -> Result<(), BackupError> {
         // Read first: the snapshot contains at least every change up to this event.
-        let audit = self.node.deeds(0, 1).await?.last;
+        let audit = self.node.audit_events(0, 1).await?.last;
         let (backups, settings) = (self.node.backups().await?, self.node.cluster_settings().await?);
         let mut hubs = Vec::new();
         for view in self.node.hubs().await?.into_iter().filter(|hub| hub.deleted.is_none()) {

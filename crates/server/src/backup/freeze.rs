@@ -11,7 +11,7 @@ use engine::catalog::recovery::RecoveryJob;
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
 
 use super::{BackupError, BackupService};
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::layout::VotersOf;
 
 /// How long a leader has to report its voters.
@@ -35,7 +35,7 @@ impl BackupService {
     pub async fn freeze(&self, name: &str, by: &str) -> Result<(), BackupError> {
         self.require_edition().await?;
         let (_, hub) = self.node.current_hub(name).await?;
-        self.node.note_deed(by, deed("freeze-hub", name, "")).await?;
+        self.node.record_audit_event(by, audit_event("freeze-hub", name, "")).await?;
         Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
     }
 
@@ -91,7 +91,7 @@ impl BackupService {
         let attested = if plan.supersedes.is_some() { "; source cluster attested dead" } else { "" };
         let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
         let detail = format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
-        self.node.note_deed(by, deed("thaw-hub", name, &detail)).await?;
+        self.node.record_audit_event(by, audit_event("thaw-hub", name, &detail)).await?;
         if let Some(origin) = &plan.supersedes {
             let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
             let (archive, _) = self.bucket(&origin.url)?.open(&origin.archive).await?;

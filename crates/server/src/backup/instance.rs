@@ -20,7 +20,7 @@ use engine::time::Timestamp;
 use prost::Message as _;
 
 use super::{BackupError, BackupService, RestorePoint, Selector};
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::{Hub, Node};
 use crate::partition::payloads::{Apart, part_of};
 
@@ -117,7 +117,7 @@ impl InstanceRequest {
         let (encoded, archive) = (command.encode_to_vec(), point.archive.id.clone());
         if !self.options.dry_run {
             let detail = format!("{id:?} to {at} from archive {archive}, replace: {}", command.replace);
-            node.note_deed(&self.by, deed("restore-instance", hub.name(), &detail)).await?;
+            node.record_audit_event(&self.by, audit_event("restore-instance", hub.name(), &detail)).await?;
             for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
                 self.copy_value(hub, table, reference).await?;
             }

@@ -19,7 +19,7 @@ pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
 
 /// Builds the audit event of an operation outside the catalog. Overlong fields are truncated and
 /// identified by their hash, so that a long request cannot evade the audit log.
-pub fn deed(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
+pub fn audit_event(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
     let cut = |text: &str| {
         if text.chars().nth(TEXT_CHARS_MAX).is_none() {
             return text.to_owned();
@@ -65,17 +65,17 @@ impl Node {
     }
 
     /// A page of the audit log.
-    pub async fn deeds(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
-        match self.ask_catalog(Query::Deeds { after, limit }).await? {
-            QueryResult::Deeds(page) => Ok(page),
+    pub async fn audit_events(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
+        match self.ask_catalog(Query::AuditEvents { after, limit }).await? {
+            QueryResult::AuditEvents(page) => Ok(page),
             _ => Err(mismatch()),
         }
     }
 
     /// Audits the intent or outcome of an operation outside the catalog. An operation that cannot be audited must not
     /// run.
-    pub async fn note_deed(&self, by: &str, deed: RecordAuditEvent) -> Result<(), HubError> {
-        match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(deed))).await? {
+    pub async fn record_audit_event(&self, by: &str, audit_event: RecordAuditEvent) -> Result<(), HubError> {
+        match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(audit_event))).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(HubError::Barred(refusal)),
             _ => Err(mismatch().into()),
@@ -89,10 +89,11 @@ mod tests {
 
     #[test]
     fn overlong_fields_can_still_be_audited() {
-        let RecordAuditEvent { verb, on, detail } = deed("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
+        let RecordAuditEvent { verb, on, detail } =
+            audit_event("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);
-        let other = deed("purge", "", &"x".repeat(5_001));
+        let other = audit_event("purge", "", &"x".repeat(5_001));
         assert_ne!(other.detail, detail, "who approves of one does not approve of the other");
     }
 }

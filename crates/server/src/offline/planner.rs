@@ -200,7 +200,7 @@ impl Planner<'_> {
             survivors: self.survivors(),
             last_node: layout.cluster_settings.last_node,
             backup_cluster: catalog.run(|rows| catalog::backup::backups(rows))?.cluster,
-            audit_number: layout.cluster_settings.last_deed.map_or(0, |last| last.number),
+            audit_number: layout.cluster_settings.audit_head.map_or(0, |last| last.number),
         };
         let credentials = QueryResult::Credentials(catalog.run(|rows| catalog::credentials(rows))?);
         Ok(Plan {

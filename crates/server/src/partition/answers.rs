@@ -151,8 +151,8 @@ impl Partition {
             Query::Parked(after) => QueryResult::Parked(self.see(|rows| parked_messages(rows, *after))?),
             Query::Approvals => QueryResult::Approvals(self.see(catalog::approvals)?),
             Query::Credentials => QueryResult::Credentials(self.see(catalog::credentials)?),
-            Query::Deeds { after, limit } => {
-                QueryResult::Deeds(self.see(|rows| catalog::deeds(rows, *after, *limit))?)
+            Query::AuditEvents { after, limit } => {
+                QueryResult::AuditEvents(self.see(|rows| catalog::audit_events(rows, *after, *limit))?)
             }
             Query::Placements { hub, name } => {
                 QueryResult::Placements(self.placements(*hub, name.as_deref())?)

@@ -7,7 +7,7 @@ use engine::partition::effect::Reply;
 use engine::partition::maintenance::{Operation, ParkedId, ResolveParked};
 
 use crate::backup::BackupError;
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::{Hub, Node};
 use crate::observe::codes;
 
@@ -59,9 +59,9 @@ pub async fn resolve_parked(
         return Ok(chosen);
     }
     let (resend, mut resolved) = (request.action == ParkedAction::Resend, Vec::new());
-    node.note_deed(
+    node.record_audit_event(
         by,
-        deed(if resend { "resend-parked" } else { "drop-parked" }, name, &request.ids.join(",")),
+        audit_event(if resend { "resend-parked" } else { "drop-parked" }, name, &request.ids.join(",")),
     )
     .await?;
     for message in chosen {

@@ -17,7 +17,7 @@ use engine::recovery::{Loss, Survivors};
 use super::staging::archived;
 use crate::admin::lookup::find_node;
 use crate::backup::{BackupError, BackupService};
-use crate::node::access::{audited, deed};
+use crate::node::access::{audit_event, audited};
 use crate::node::evidence::Collected;
 use crate::node::layout::Layout;
 use crate::node::{HubError, Node};
@@ -301,7 +301,7 @@ pub async fn start(service: &BackupService, plan: &Plan, by: &str) -> Result<Rec
     if plan.job.trigger() != Trigger::Automatic {
         let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
         let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
-        node.note_deed(by, deed(APPROVAL_VERB, name, &detail)).await?;
+        node.record_audit_event(by, audit_event(APPROVAL_VERB, name, &detail)).await?;
     }
     if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
         // Each node has either reported, which older versions cannot, or is attested dead.

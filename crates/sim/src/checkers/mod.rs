@@ -67,7 +67,7 @@
 //! | FullWitnessLetsVotersGo  | `witness`      |
 //! | ClusterComesUp           | `control::operator` |
 //! | ChangesCountOnce         | `control::operator` |
-//! | DeedsAreChained          | `control::operator` |
+//! | AuditEventsAreChained          | `control::operator` |
 //! | HistoriesEnd             | `control::lineages` |
 //! | MovesAreHeard            | `control::placer` |
 //! | BarredStaysFree          | `control::placer` |

@@ -72,8 +72,11 @@ impl World {
             Action::Step(event) => self.reconcile(life, event)?,
             Action::ReadCatalog => self.read_catalog(life),
             Action::ReadAuditEvent(number) => {
-                let page =
-                    self.checkers.catalog.latest().and_then(|rows| catalog::deeds(rows, number - 1, 1).ok());
+                let page = self
+                    .checkers
+                    .catalog
+                    .latest()
+                    .and_then(|rows| catalog::audit_events(rows, number - 1, 1).ok());
                 page.map_or(Ok(()), |page| self.reconcile(life, Event::AuditRead(page)))?;
             }
             Action::ReportRollback(_) | Action::ReportRefusal(_) | Action::ReportShortage(_) => {

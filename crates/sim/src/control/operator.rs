@@ -125,15 +125,16 @@ impl World {
         }
     }
 
-    /// ChangesCountOnce: a resent handover appears in the audit log at most once. DeedsAreChained: each audit event
+    /// ChangesCountOnce: a resent handover appears in the audit log at most once. AuditEventsAreChained: each audit event
     /// links to the previous one.
-    pub fn look_at_deeds(&self) -> Result<(), Violation> {
-        let page = self.catalog_rows().and_then(|rows| catalog::deeds(&rows, 0, usize::MAX).ok());
-        let deeds = page.map(|page| page.deeds).unwrap_or_default();
-        let chain = deeds.iter().try_fold(Link::default(), |link, deed| link.follow(deed));
-        require(chain.is_ok(), "DeedsAreChained", || format!("{chain:?}"))?;
+    pub fn check_audit_log(&self) -> Result<(), Violation> {
+        let page = self.catalog_rows().and_then(|rows| catalog::audit_events(&rows, 0, usize::MAX).ok());
+        let audit_events = page.map(|page| page.audit_events).unwrap_or_default();
+        let chain =
+            audit_events.iter().try_fold(Link::default(), |link, audit_event| link.follow(audit_event));
+        require(chain.is_ok(), "AuditEventsAreChained", || format!("{chain:?}"))?;
         let mut seen = BTreeSet::new();
-        let again = deeds.iter().find(|deed| !seen.insert(&deed.by));
+        let again = audit_events.iter().find(|audit_event| !seen.insert(&audit_event.by));
         require(again.is_none(), "ChangesCountOnce", || format!("{again:?} was done before"))
     }
 

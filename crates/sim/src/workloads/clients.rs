@@ -107,8 +107,9 @@ impl Clients {
     /// The orchestrations that were purged recursively, once all clients have finished.
     pub fn removed(&self) -> impl Iterator<Item = &str> {
         // Children started before a restart no longer belong to the instance.
-        let keeps_all =
-            |client: &&Client| client.script.deeds.iter().all(|(_, deed)| *deed != ClientOp::Restart);
+        let keeps_all = |client: &&Client| {
+            client.script.client_ops.iter().all(|(_, client_op)| *client_op != ClientOp::Restart)
+        };
         let removed = self.clients.iter().step_by(2).filter(|_| self.purging).filter(keeps_all);
         let names = removed.map(|client| client.script.instance.as_str());
         names.filter(|name| !EntityId::is_meant(name))
@@ -145,34 +146,35 @@ impl Clients {
 impl Client {
     /// How many signals it sends.
     fn signals(&self) -> u64 {
-        let signals = self.script.deeds.iter().filter(|(_, deed)| matches!(deed, ClientOp::Signal(_)));
+        let signals =
+            self.script.client_ops.iter().filter(|(_, client_op)| matches!(client_op, ClientOp::Signal(_)));
         u64::try_from(signals.count()).unwrap_or(0)
     }
 
     /// Its next operation: the script, then polling until the instance ends.
-    fn deed(&self, purges: bool) -> ClientOp {
-        match self.script.deeds.get(self.at) {
-            Some((_, deed)) => deed.clone(),
+    fn client_op(&self, purges: bool) -> ClientOp {
+        match self.script.client_ops.get(self.at) {
+            Some((_, client_op)) => client_op.clone(),
             None if purges => ClientOp::Purge,
             None => ClientOp::Look,
         }
     }
 
-    fn request(&self, deed: &ClientOp) -> Option<RequestId> {
-        if !deed.is_named() {
+    fn request(&self, client_op: &ClientOp) -> Option<RequestId> {
+        if !client_op.is_named() {
             return None;
         }
         // As in gateways, the execution id identifies a start, and the request id only marks a retry.
-        if *deed == ClientOp::Start && self.script.known_by_execution {
+        if *client_op == ClientOp::Start && self.script.known_by_execution {
             return (self.tries > 1).then(|| RequestId::of_start(&execution(&self.script.instance)));
         }
         let counter = u64::try_from(self.at).unwrap_or(0) + 1;
         Some(RequestId { source: self.script.instance.clone(), counter })
     }
 
-    fn command(&self, deed: &ClientOp) -> Option<Command> {
-        let (instance, request) = (self.script.instance.clone(), self.request(deed));
-        Some(match deed {
+    fn command(&self, client_op: &ClientOp) -> Option<Command> {
+        let (instance, request) = (self.script.instance.clone(), self.request(client_op));
+        Some(match client_op {
             ClientOp::Start => Command::StartOrchestration(StartOrchestration {
                 execution: execution(&self.script.instance),
                 name: "program".to_owned(),
@@ -249,27 +251,28 @@ impl World {
         if client.call.is_some() {
             return Ok(());
         }
-        if let ClientOp::Await(other) = client.deed(purging) {
+        if let ClientOp::Await(other) = client.client_op(purging) {
             client.at += usize::from(self.checkers.outcomes.has_started(&other));
             self.queue.push(self.now + 5 * MS, SimEvent::Client(at));
             return Ok(());
         }
         self.clients.next_call += 1;
         let call = self.clients.next_call;
-        client.call = Some((call, client.deed(purging)));
+        client.call = Some((call, client.client_op(purging)));
         self.clients.calls.insert(call, at);
         self.call(at)
     }
 
     fn call(&mut self, at: usize) -> Result<(), Violation> {
         let Some(client) = self.clients.clients.get_mut(at) else { return Ok(()) };
-        let Some((call, deed)) = &client.call.clone() else { return Ok(()) };
+        let Some((call, client_op)) = &client.call.clone() else { return Ok(()) };
         let call = *call;
         client.tries += 1;
         let (tries, partition) = (client.tries, client.partition);
-        let (command, instance) = (client.command(deed), client.script.instance.clone());
-        let client_is_frail = client.script.deeds.iter().any(|(_, deed)| *deed == ClientOp::AwaitFailure);
-        match deed {
+        let (command, instance) = (client.command(client_op), client.script.instance.clone());
+        let client_is_frail =
+            client.script.client_ops.iter().any(|(_, client_op)| *client_op == ClientOp::AwaitFailure);
+        match client_op {
             ClientOp::Terminate => self.checkers.outcomes.on_termination(&instance),
             ClientOp::Purge => self.checkers.outcomes.on_purge(&instance),
             ClientOp::Start if client_is_frail => self.checkers.outcomes.on_frail(&instance),
@@ -297,7 +300,7 @@ impl World {
         }
         let led = leaders.get(chosen).map(|(_, node)| *node);
         let to = led.filter(|_| !self.clients.random.chance(100)).unwrap_or(anybody);
-        self.trace.line(format_args!("{} call {call} to {to}: {instance} {deed:?}", self.now));
+        self.trace.line(format_args!("{} call {call} to {to}: {instance} {client_op:?}", self.now));
         self.queue.push(self.now + PATIENCE, SimEvent::Impatient { call, tries });
         let asker = Asker::Client(call);
         match command {
@@ -307,8 +310,8 @@ impl World {
                 if twice {
                     self.marks.reach("client call delivered twice");
                 }
-                if let ClientOp::Raise { payload, .. } = deed
-                    && !deed.is_named()
+                if let ClientOp::Raise { payload, .. } = client_op
+                    && !client_op.is_named()
                 {
                     self.marks.reach("call that cannot be told from its repetition");
                     self.checkers.histories.on_raised(payload, 1 + u64::from(twice));
@@ -343,7 +346,7 @@ impl World {
     pub(crate) fn answered(&mut self, call: u64, settled: Settled) -> Result<(), Violation> {
         let Some(at) = self.clients.calls.get(&call).copied() else { return Ok(()) };
         let Some(client) = self.clients.clients.get(at) else { return Ok(()) };
-        let Some((_, deed)) = client.call.clone().filter(|(waited, _)| *waited == call) else {
+        let Some((_, client_op)) = client.call.clone().filter(|(waited, _)| *waited == call) else {
             return Ok(());
         };
         if !self.healed && self.clients.random.chance(50) {
@@ -353,7 +356,7 @@ impl World {
         }
         let (instance, expected) = (client.script.instance.clone(), client.script.expected.clone());
         let done = match settled {
-            Settled::Reply(Ok(Outcome::Partition(reply))) => self.replied(&instance, &deed, &reply)?,
+            Settled::Reply(Ok(Outcome::Partition(reply))) => self.replied(&instance, &client_op, &reply)?,
             Settled::Answer(Ok(QueryResult::Instance(view))) => {
                 self.shown(&instance, view.as_deref(), &expected)?
             }
@@ -368,9 +371,9 @@ impl World {
             self.clients.calls.remove(&call);
             client.call = None;
             client.tries = 0;
-            client.ended = ended && client.at >= client.script.deeds.len();
-            let stays = matches!(deed, ClientOp::AwaitFailure | ClientOp::AwaitEnd) && !ended;
-            client.at = (client.at + usize::from(!stays)).min(client.script.deeds.len());
+            client.ended = ended && client.at >= client.script.client_ops.len();
+            let stays = matches!(client_op, ClientOp::AwaitFailure | ClientOp::AwaitEnd) && !ended;
+            client.at = (client.at + usize::from(!stays)).min(client.script.client_ops.len());
             self.queue.push(self.now + pause, SimEvent::Client(at));
         }
         Ok(())
@@ -378,14 +381,19 @@ impl World {
 
     fn pause_after(&self, at: usize) -> u64 {
         let Some(client) = self.clients.clients.get(at) else { return MS };
-        let next = client.script.deeds.get(client.at + 1);
+        let next = client.script.client_ops.get(client.at + 1);
         next.map_or(20 * MS, |(pause, _)| *pause)
     }
 
     /// Returns `Some(ended)` if the reply is definite.
-    fn replied(&mut self, instance: &str, deed: &ClientOp, reply: &Reply) -> Result<Option<bool>, Violation> {
-        self.trace.line(format_args!("{} {instance} {deed:?}: {reply:?}", self.now));
-        match (deed, reply) {
+    fn replied(
+        &mut self,
+        instance: &str,
+        client_op: &ClientOp,
+        reply: &Reply,
+    ) -> Result<Option<bool>, Violation> {
+        self.trace.line(format_args!("{} {instance} {client_op:?}: {reply:?}", self.now));
+        match (client_op, reply) {
             (_, Reply::Refused(Refusal::PayloadMissing)) => {
                 self.marks.reach("payload missing where it is named");
                 // The client soon times out and uploads everything again.
@@ -411,8 +419,8 @@ impl World {
                 return Ok(Some(true));
             }
             (_, Reply::Refused(Refusal::InstanceNotFound)) => {
-                let purged = matches!(deed, ClientOp::Purge);
-                require(purged, "NothingAcknowledgedLost", || format!("{deed:?}: {instance} is gone"))?;
+                let purged = matches!(client_op, ClientOp::Purge);
+                require(purged, "NothingAcknowledgedLost", || format!("{client_op:?}: {instance} is gone"))?;
             }
             (_, _) => {}
         }

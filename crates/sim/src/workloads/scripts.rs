@@ -64,7 +64,7 @@ pub struct Script {
     /// The first attempt to start it has no request id.
     pub known_by_execution: bool,
     /// The calls, each with the pause before it.
-    pub deeds: Vec<(Micros, ClientOp)>,
+    pub client_ops: Vec<(Micros, ClientOp)>,
 }
 
 impl ClientOp {
@@ -110,9 +110,10 @@ fn ledgers(seed: u64) -> impl Iterator<Item = Script> {
     let random = SimEntropy::new(seed ^ LEDGERS_SEED);
     let script = move |number| {
         let signals = 1 + random.below(8);
-        let deeds = (1..=signals).map(|number| (random.below(30 * MS), ClientOp::Signal(number))).collect();
+        let client_ops =
+            (1..=signals).map(|number| (random.below(30 * MS), ClientOp::Signal(number))).collect();
         let instance = entities::ledger(number);
-        Script { instance, deeds, ..Script::default() }
+        Script { instance, client_ops, ..Script::default() }
     };
     (0..entities::LEDGERS).map(script)
 }
@@ -205,36 +206,36 @@ fn script(
 ) -> Script {
     // Some pauses are short enough for the call to arrive mid-turn.
     let pause = || 100 + random.below(if random.chance(400) { 3 * MS } else { 60 * MS });
-    let mut deeds = vec![(random.below(100 * MS), ClientOp::Start)];
+    let mut client_ops = vec![(random.below(100 * MS), ClientOp::Start)];
     for (number, word) in words.iter().enumerate() {
         let Some(name) = word.strip_prefix('e').filter(|name| *name != "z") else { continue };
         let payload = format!("{name} number {number}");
         events.entry(name.to_owned()).or_default().push(payload.clone());
         if let Some((_, target)) = name.split_once(':') {
-            deeds.push((pause(), ClientOp::Await(target.to_owned())));
+            client_ops.push((pause(), ClientOp::Await(target.to_owned())));
         }
-        deeds.push((pause(), ClientOp::Raise { name: name.to_owned(), payload }));
+        client_ops.push((pause(), ClientOp::Raise { name: name.to_owned(), payload }));
     }
     if random.chance(250) {
-        deeds.push((pause(), ClientOp::Suspend));
-        deeds.push((pause(), ClientOp::Resume));
+        client_ops.push((pause(), ClientOp::Suspend));
+        client_ops.push((pause(), ClientOp::Resume));
     }
     if ends_early {
-        deeds.push((pause(), ClientOp::Terminate));
+        client_ops.push((pause(), ClientOp::Terminate));
     }
-    deeds.insert(
-        1 + usize::try_from(random.below(deeds.len() as u64)).unwrap_or(0),
+    client_ops.insert(
+        1 + usize::try_from(random.below(client_ops.len() as u64)).unwrap_or(0),
         (pause(), ClientOp::Look),
     );
     let scheduled = random
         .chance(150)
         .then(|| Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(random.below(400 * MS))));
     let mut words = words.to_vec();
-    lives(random, &mut words, ends_early, &mut deeds);
+    lives(random, &mut words, ends_early, &mut client_ops);
     let program = words.join(" ");
     let expected = program::expected(&program, &events);
     let known_by_execution = name.len().is_multiple_of(2);
-    Script { instance: name.to_owned(), program, expected, scheduled, known_by_execution, deeds }
+    Script { instance: name.to_owned(), program, expected, scheduled, known_by_execution, client_ops }
 }
 
 /// Adds lifecycle variants: failure and rewind, restart, or termination with descendants that never finish on their
@@ -243,7 +244,7 @@ fn lives(
     random: &SimEntropy,
     words: &mut Vec<String>,
     ends_early: bool,
-    deeds: &mut Vec<(Micros, ClientOp)>,
+    client_ops: &mut Vec<(Micros, ClientOp)>,
 ) {
     let pause = || 100 + random.below(20 * MS);
     let hears = words.iter().any(|word| word.starts_with(['e', 'n']));
@@ -259,12 +260,12 @@ fn lives(
         0..2 if !counts => {
             let frail = if random.chance(500) { "r" } else { program::FRAIL_CHILD };
             words.push(frail.to_owned());
-            deeds.push((pause(), ClientOp::AwaitFailure));
-            deeds.push((pause(), ClientOp::Rewind));
+            client_ops.push((pause(), ClientOp::AwaitFailure));
+            client_ops.push((pause(), ClientOp::Rewind));
         }
         2..4 if !hears && !counts => {
-            deeds.push((pause(), ClientOp::AwaitEnd));
-            deeds.push((pause(), ClientOp::Restart));
+            client_ops.push((pause(), ClientOp::AwaitEnd));
+            client_ops.push((pause(), ClientOp::Restart));
         }
         _ => {}
     }

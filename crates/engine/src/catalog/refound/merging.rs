@@ -7,7 +7,7 @@ use super::{StoredReplicas, edit};
 use crate::catalog::replicas::find_hub;
 use crate::catalog::rows::{
     self, AuditEventRow, CredentialRow, HubRow, NodeRow, NumberRow, PlacementRow, ReplicaPart,
-    credential_key, deed_key, hub_key, node_key, node_name_key, placed_key, placement_key,
+    audit_event_key, credential_key, hub_key, node_key, node_name_key, placed_key, placement_key,
 };
 use crate::catalog::{
     AuditCheckpoint, CATALOG, ClusterSettings, CredentialView, HubView, NodeView, PlacementView, State,
@@ -35,7 +35,7 @@ pub fn merge(
     stored: &StoredReplicas,
 ) -> Result<Vec<String>, Needs> {
     let mut caches = caches.to_vec();
-    caches.sort_by_key(|it| (it.settings.last_deed.map(|last| last.number), it.settings.version));
+    caches.sort_by_key(|it| (it.settings.audit_head.map(|last| last.number), it.settings.version));
     edit(rows, |state| {
         let mut changes = Vec::new();
         for cache in &caches {
@@ -87,9 +87,9 @@ pub fn merge_credentials(
 
 impl State<'_> {
     fn is_behind(&self, cached: ClusterSettings) -> Loaded<bool> {
-        let lacks_event = match cached.last_deed.filter(|last| last.number > 0) {
+        let lacks_event = match cached.audit_head.filter(|last| last.number > 0) {
             Some(last) => {
-                let own = self.tx.get::<AuditEventRow>(&deed_key(last.number))?;
+                let own = self.tx.get::<AuditEventRow>(&audit_event_key(last.number))?;
                 own.is_none_or(|own| AuditCheckpoint::new(own.number, &own.hash) != last)
             }
             None => false,
@@ -98,7 +98,7 @@ impl State<'_> {
     }
 
     fn adopt_settings(&mut self, cached: ClusterSettings) {
-        self.meta.cluster_settings = Some(ClusterSettings { last_node: 0, last_deed: None, ..cached });
+        self.meta.cluster_settings = Some(ClusterSettings { last_node: 0, audit_head: None, ..cached });
     }
 
     fn merge_nodes(

@@ -6,7 +6,7 @@
 mod job;
 
 pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Upgrade};
-use super::rows::{self, AuditEventRow, deed_key};
+use super::rows::{self, AuditEventRow, audit_event_key};
 use super::services::{ChangeService, Definition};
 use super::{Outcome, RaiseEdition, Refusal, Reply, State};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
@@ -189,9 +189,9 @@ impl State<'_> {
     }
 
     pub(super) fn raise_unless_held(&mut self, command: &RaiseUnlessHeld) -> Loaded<Reply> {
-        let from = deed_key(command.checked.saturating_add(1));
+        let from = audit_event_key(command.checked.saturating_add(1));
         let unread =
-            self.tx.range(&Range { from, ..Range::all(KeyBuilder::room(rows::DEED), usize::MAX) })?;
+            self.tx.range(&Range { from, ..Range::all(KeyBuilder::room(rows::AUDIT_EVENT), usize::MAX) })?;
         let mut events = unread.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes));
         let is_held = events.any(|it| it.verb == HOLD_VERB && it.outcome() == Outcome::Done);
         if is_held || all(&self.tx)?.iter().any(Upgrade::holds_version) {

@@ -15,7 +15,7 @@ use http::request::Parts;
 use server::admin::convert::resolve_time;
 use server::auth::{Action, Resource};
 use server::lists::States;
-use server::node::access::deed;
+use server::node::access::audit_event;
 use server::observe::codes;
 
 use super::{EntityFilter, not_found};
@@ -206,7 +206,7 @@ async fn unlock(
     let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
         return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false }));
     };
-    node.note_deed(app.caller()?.name(), deed("unlock-entity", &path.hub, &entity)).await?;
+    node.record_audit_event(app.caller()?.name(), audit_event("unlock-entity", &path.hub, &entity)).await?;
     let release = ReleaseLock { entity, request: repeat.request, section: lock.section };
     done(&app, path, Command::ReleaseLock(release)).await
 }

@@ -302,10 +302,10 @@ async fn hub_creation_is_audited_with_its_caller() {
         assert_eq!(client.call("POST", "/api/v1/hubs", Some(json!({"name": "orders"}))).await.0, code);
     }
     let (_, log) = client.get("/api/v1/audit").await;
-    let deeds = log["deeds"].as_array().expect("a list");
-    let told = |deed: &Value| ["by", "verb", "on"].map(|field| deed[field].clone());
+    let audit_events = log["deeds"].as_array().expect("a list");
+    let told = |audit_event: &Value| ["by", "verb", "on"].map(|field| audit_event[field].clone());
     assert_eq!(
-        deeds.iter().map(told).collect::<Vec<_>>(),
+        audit_events.iter().map(told).collect::<Vec<_>>(),
         [["local", "create-hub", "orders"].map(Value::from)]
     );
     server.stop().await.expect("everything is on disk");
@@ -320,7 +320,7 @@ async fn a_purge_by_filter_is_in_the_audit_log_before_it_begins_and_with_its_out
     assert_eq!(client.call("DELETE", all, None).await.0, 404, "nothing has ended");
     let (_, log) = client.get("/api/v1/audit").await;
     let verbs: Vec<&Value> =
-        log["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();
+        log["deeds"].as_array().expect("a list").iter().map(|audit_event| &audit_event["verb"]).collect();
     assert_eq!(verbs, ["create-hub", "purge", "purged"]);
     server.stop().await.expect("everything is on disk");
 }

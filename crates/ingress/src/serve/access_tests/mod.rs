@@ -477,8 +477,10 @@ async fn rejected_requests_cannot_flood_the_audit_log() {
         let answer = send(&mut http, ("POST", "/api/v1/credentials"), Some("ann"), new.to_string()).await;
         assert!(answer.status().is_client_error(), "{}", answer.status());
     }
-    let page = guarded.server.node.deeds(0, 100).await.expect("the catalog answers");
-    assert!(page.deeds.iter().all(|deed| deed.on.len() + deed.detail.len() < 1_000));
+    let page = guarded.server.node.audit_events(0, 100).await.expect("the catalog answers");
+    assert!(
+        page.audit_events.iter().all(|audit_event| audit_event.on.len() + audit_event.detail.len() < 1_000)
+    );
     guarded.server.stop().await.expect("an orderly stop");
 }
 

@@ -11,7 +11,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     cluster.move_leader(&partition.to_string(), "n3");
     let audited = cluster.ask(0, &["audit", "list"]);
     let verbs: Vec<_> =
-        audited["deeds"].as_array().expect("a list").iter().map(|deed| &deed["verb"]).collect();
+        audited["deeds"].as_array().expect("a list").iter().map(|audit_event| &audit_event["verb"]).collect();
     assert!(verbs.windows(2).any(|pair| pair == ["move-leader", "leader-moved"]), "{verbs:?}");
     let found = cluster.ask_until(0, &resolve, |found| found["partitions"][0]["leader"] == 3);
     assert_eq!(found["partitions"][0]["partition"], partition);
@@ -38,9 +38,12 @@ fn audit_log_shows_names_for_hubs_and_nodes_stored_by_id() {
     cluster.ask(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);
     cluster.ask(0, &["node", "drain", "n3", "--force"]);
     let audited = cluster.ask(0, &["audit", "list"]);
-    let deeds = audited["deeds"].as_array().expect("a list");
+    let audit_events = audited["deeds"].as_array().expect("a list");
     for (on, name) in [("2/0", "default/0"), ("3", "n3")] {
-        assert!(deeds.iter().any(|deed| deed["on"] == on && deed["on_name"] == name), "{audited}");
+        assert!(
+            audit_events.iter().any(|audit_event| audit_event["on"] == on && audit_event["on_name"] == name),
+            "{audited}"
+        );
     }
     cluster.ask(0, &["audit", "verify"]);
 }

@@ -17,7 +17,7 @@ use super::{CLAIMANT, Link, observed, refused, report};
 use crate::backup::report::millis;
 use crate::backup::{BackupError, BackupService, Location};
 use crate::node::HubError;
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::observe::codes;
 
 const TIMEOUT_SECONDS: u32 = 30;
@@ -240,7 +240,7 @@ impl BackupService {
         }
         let ignore_unreachable = options.ignore_unreachable;
         let detail = format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
-        Box::pin(self.node.note_deed(by, deed("switch-over-link", hub, &detail))).await?;
+        Box::pin(self.node.record_audit_event(by, audit_event("switch-over-link", hub, &detail))).await?;
         let request =
             Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
         Box::pin(self.start_request(link, State::Requested, request)).await
@@ -356,9 +356,10 @@ impl BackupService {
             return Err(BackupError::Recorded(&codes::CONFIRMATION_MISSING, why.to_owned()));
         }
         let fence = if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
-        Box::pin(
-            self.node.note_deed(by, deed("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan))),
-        )
+        Box::pin(self.node.record_audit_event(
+            by,
+            audit_event("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan)),
+        ))
         .await?;
         let request = Request { by: by.to_owned(), ..Request::default() };
         Box::pin(self.start_request(link, State::FailingOver, request)).await
@@ -370,7 +371,7 @@ impl BackupService {
         if link.record.state() == State::Ended {
             return Ok(());
         }
-        Box::pin(self.node.note_deed(by, deed("delete-link", hub, &link.row.url))).await?;
+        Box::pin(self.node.record_audit_event(by, audit_event("delete-link", hub, &link.row.url))).await?;
         self.append_record(&link, &link.record.next(State::Ended)).await
     }
 
@@ -378,7 +379,8 @@ impl BackupService {
     /// unless an undecided takeover has frozen it.
     pub async fn force_delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
         let known = self.link(hub).await?;
-        Box::pin(self.node.note_deed(by, deed("force-delete-link", hub, &known.row.url))).await?;
+        Box::pin(self.node.record_audit_event(by, audit_event("force-delete-link", hub, &known.row.url)))
+            .await?;
         let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
             Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
                 return self.append_record(&link, &link.record.next(State::Ended)).await;

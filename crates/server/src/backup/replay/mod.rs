@@ -21,7 +21,7 @@ use self::scan::{Found, Scan};
 pub(super) use self::scan::{client_request, for_each_applied};
 use super::{BackupError, BackupService, Selector};
 use crate::node::Hub;
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::partition::messages::Unavailable;
 
 /// An authorized request to replay.
@@ -84,7 +84,7 @@ impl BackupService {
             let positions: Vec<_> = pending.iter().map(|it| it.listed.position.as_str()).collect();
             let detail =
                 format!("{} commands of archive {}: {}", positions.len(), archive.id, positions.join(" "));
-            self.node.note_deed(by, deed("replay-backup", &target.name, &detail)).await?;
+            self.node.record_audit_event(by, audit_event("replay-backup", &target.name, &detail)).await?;
             submit_all(&hub, &archive.id, &mut pending).await;
         }
         Ok(ReplayReceipt {

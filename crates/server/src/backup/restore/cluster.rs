@@ -10,7 +10,7 @@ use engine::time::Timestamp;
 use super::{RestorePlan, Target};
 use crate::backup::{BackupError, BackupService, Location, RestorePoint};
 use crate::node::HUB_DEFAULT;
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 
 /// The arguments of a cluster restore.
 #[derive(Debug, Clone, Default)]
@@ -120,7 +120,7 @@ impl BackupService {
         let snapshot = &plan.snapshot;
         let detail =
             format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
-        self.node.note_deed(by, deed("restore-cluster", &snapshot.cluster, &detail)).await?;
+        self.node.record_audit_event(by, audit_event("restore-cluster", &snapshot.cluster, &detail)).await?;
         let mut jobs = plan.earlier.clone();
         for hub in &plan.hubs {
             jobs.push(self.begin_restore(hub, by).await?);

@@ -116,7 +116,9 @@ impl<'a> Driver<'a> {
             Action::ReadCatalog => {
                 events.push(Event::CatalogRead(Arc::new(node.layout_after(&mut self.last_read).await?)))
             }
-            Action::ReadAuditEvent(number) => events.push(Event::AuditRead(node.deeds(number - 1, 1).await?)),
+            Action::ReadAuditEvent(number) => {
+                events.push(Event::AuditRead(node.audit_events(number - 1, 1).await?))
+            }
             Action::ReportRollback(leader) => node.report_rollback(leader),
             Action::CloseContestedHub(hub) => node.close_contested(&hub).await,
             Action::Accept(layout) => {

@@ -25,7 +25,7 @@ impl Node {
         let mut verdict =
             rollback::check(&Layout { cluster_settings, placements, ..Layout::default() }, &previous);
         if let Verdict::Unverified(checkpoint) = verdict {
-            verdict = rollback::verify(&self.deeds(checkpoint.number - 1, 1).await?, checkpoint);
+            verdict = rollback::verify(&self.audit_events(checkpoint.number - 1, 1).await?, checkpoint);
         }
         if verdict == Verdict::Current { Ok(result) } else { Err(Unavailable::NotLeading) }
     }

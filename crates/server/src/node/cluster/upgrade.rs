@@ -9,7 +9,7 @@ use api::UpgradeStatus;
 use engine::catalog::upgrade::{HOLD_VERB as HOLD, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{AuditEventView, EDITION, Outcome};
 
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::hub::mismatch;
 use crate::node::{HubError, Node};
 use crate::partition::messages::{Query, QueryResult, Unavailable};
@@ -50,9 +50,9 @@ impl Node {
         let rolling = self.upgrades().await?.into_iter().find(Upgrade::holds_version).map(|it| it.id);
         let mut cursor = self.hold_cursor.lock().await;
         loop {
-            let page = self.deeds(cursor.after, PAGE).await?;
-            let is_last = page.deeds.last().is_none_or(|event| event.number >= page.last.number);
-            for event in page.deeds {
+            let page = self.audit_events(cursor.after, PAGE).await?;
+            let is_last = page.audit_events.last().is_none_or(|event| event.number >= page.last.number);
+            for event in page.audit_events {
                 cursor.after = event.number;
                 if [HOLD, FINALIZE].contains(&event.verb.as_str()) && event.outcome == Outcome::Done {
                     cursor.last = Some(event);
@@ -94,13 +94,13 @@ impl Node {
 
     /// Holds the cluster version until [`Self::finalize_upgrade`].
     pub async fn hold_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.note_deed(by, deed(HOLD, "cluster", "")).await?;
+        self.record_audit_event(by, audit_event(HOLD, "cluster", "")).await?;
         Ok(self.upgrade_status().await?)
     }
 
     /// Lifts the hold. The version rises as soon as every node supports it.
     pub async fn finalize_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.note_deed(by, deed(FINALIZE, &this_version(), "")).await?;
+        self.record_audit_event(by, audit_event(FINALIZE, &this_version(), "")).await?;
         self.raise_edition(&self.layout().await?).await;
         let status = self.upgrade_status().await?;
         if status.version < EDITION && status.waiting_for.is_empty() {

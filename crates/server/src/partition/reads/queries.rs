@@ -189,7 +189,7 @@ pub enum Query {
     /// The catalog's credentials.
     Credentials,
     /// A page of the catalog's audit log.
-    Deeds {
+    AuditEvents {
         /// Start after this number.
         after: u64,
         /// Maximum page size.
@@ -304,8 +304,8 @@ pub enum QueryResult {
     Approvals(Vec<catalog::Approval>),
     /// To [`Query::Reports`].
     Reports(Vec<catalog::health::Report>),
-    /// To [`Query::Deeds`].
-    Deeds(catalog::AuditPage),
+    /// To [`Query::AuditEvents`].
+    AuditEvents(catalog::AuditPage),
     /// To [`Query::Placements`], one for each partition in order; none where there is no such hub.
     Placements(Vec<catalog::PlacementView>),
     /// To [`Query::Leases`], deleted hubs included, in order of the hubs' names.

@@ -30,7 +30,7 @@ pub(super) struct WireCredential {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WireAuditPage {
     #[prost(message, repeated, tag = "1")]
-    deeds: Vec<WireAuditEvent>,
+    audit_events: Vec<WireAuditEvent>,
     #[prost(uint64, tag = "2")]
     last: u64,
     #[prost(bytes = "bytes", tag = "3")]
@@ -90,7 +90,7 @@ impl WireCredential {
 impl From<&AuditPage> for WireAuditPage {
     fn from(page: &AuditPage) -> Self {
         Self {
-            deeds: page.deeds.iter().map(WireAuditEvent::from).collect(),
+            audit_events: page.audit_events.iter().map(WireAuditEvent::from).collect(),
             last: page.last.number,
             last_hash: page.last.hash.clone(),
         }
@@ -100,21 +100,21 @@ impl From<&AuditPage> for WireAuditPage {
 impl WireAuditPage {
     pub(super) fn read(self) -> Read<AuditPage> {
         let last = Link { number: self.last, hash: self.last_hash };
-        Ok(AuditPage { deeds: all(self.deeds, WireAuditEvent::read)?, last })
+        Ok(AuditPage { audit_events: all(self.audit_events, WireAuditEvent::read)?, last })
     }
 }
 
 impl From<&AuditEventView> for WireAuditEvent {
-    fn from(deed: &AuditEventView) -> Self {
+    fn from(audit_event: &AuditEventView) -> Self {
         Self {
-            number: deed.number,
-            at: deed.at.into(),
-            by: deed.by.clone(),
-            verb: deed.verb.clone(),
-            on: deed.on.clone(),
-            detail: deed.detail.clone(),
-            outcome: deed.outcome.into(),
-            hash: deed.hash.clone(),
+            number: audit_event.number,
+            at: audit_event.at.into(),
+            by: audit_event.by.clone(),
+            verb: audit_event.verb.clone(),
+            on: audit_event.on.clone(),
+            detail: audit_event.detail.clone(),
+            outcome: audit_event.outcome.into(),
+            hash: audit_event.hash.clone(),
         }
     }
 }

@@ -100,7 +100,7 @@ enum Kind {
     #[prost(message, tag = "50")]
     Reports(()),
     #[prost(message, tag = "31")]
-    Deeds(Page),
+    AuditEvents(Page),
     #[prost(message, tag = "70")]
     Maintenance(()),
     #[prost(message, tag = "71")]
@@ -304,7 +304,9 @@ fn wire(question: &Query) -> Kind {
         Query::Cursors => Kind::Cursors(()),
         Query::Parked(after) => Kind::Parked(*after),
         Query::Approvals => Kind::Approvals(()),
-        Query::Deeds { after, limit } => Kind::Deeds(Page { beyond: *after, ..page(None, *limit) }),
+        Query::AuditEvents { after, limit } => {
+            Kind::AuditEvents(Page { beyond: *after, ..page(None, *limit) })
+        }
     }
 }
 
@@ -374,7 +376,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Cursors(()) => Query::Cursors,
         Kind::Parked(after) => Query::Parked(after),
         Kind::Approvals(()) => Query::Approvals,
-        Kind::Deeds(page) => Query::Deeds { after: page.beyond, limit: page.limit()? },
+        Kind::AuditEvents(page) => Query::AuditEvents { after: page.beyond, limit: page.limit()? },
     })
 }
 

@@ -108,7 +108,7 @@ enum Kind {
     #[prost(message, tag = "30")]
     Credentials(List<WireCredential>),
     #[prost(message, tag = "31")]
-    Deeds(WireAuditPage),
+    AuditEvents(WireAuditPage),
     #[prost(message, tag = "40")]
     Approvals(List<Approval>),
     #[prost(message, tag = "50")]
@@ -226,7 +226,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Cursors(items)) => Kind::Cursors(List { items: items.clone() }),
         Ok(QueryResult::Parked(items)) => Kind::Parked(List { items: items.clone() }),
         Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
-        Ok(QueryResult::Deeds(page)) => Kind::Deeds(page.into()),
+        Ok(QueryResult::AuditEvents(page)) => Kind::AuditEvents(page.into()),
     };
     let ReplicationProgress { lags, unheard, position: storage::Applied { index, term, meta } } =
         if let Ok(QueryResult::Members(_, following)) = answer {
@@ -291,7 +291,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Cursors(list) => QueryResult::Cursors(list.items),
         Kind::Parked(list) => QueryResult::Parked(list.items),
         Kind::Approvals(approvals) => QueryResult::Approvals(approvals.items),
-        Kind::Deeds(page) => QueryResult::Deeds(page.read()?),
+        Kind::AuditEvents(page) => QueryResult::AuditEvents(page.read()?),
         Kind::Members(members) => {
             let members = replication::Membership::decode(members);
             let position = storage::Applied { index: wire.index, term: wire.term, meta: wire.meta };

@@ -120,7 +120,7 @@ const CLUSTER_SETTINGS: ClusterSettings = ClusterSettings {
     lock: 1,
     needs_approval: true,
     last_node: 9,
-    last_deed: None,
+    audit_head: None,
 };
 
 fn node() -> NodeView {
@@ -260,7 +260,7 @@ fn questions() -> Vec<Query> {
         Query::Cursors,
         Query::Parked(ParkedId { to: 1, sequence: 2 }),
         Query::Reports,
-        Query::Deeds { after: 7, limit: 100 },
+        Query::AuditEvents { after: 7, limit: 100 },
     ]
 }
 
@@ -288,8 +288,8 @@ fn credential() -> CredentialView {
     }
 }
 
-fn deeds() -> AuditPage {
-    let deed = AuditEventView {
+fn audit_events() -> AuditPage {
+    let audit_event = AuditEventView {
         number: 8,
         at: at(1),
         by: "ann".to_owned(),
@@ -299,7 +299,7 @@ fn deeds() -> AuditPage {
         outcome: engine::catalog::Outcome::Refused,
         hash: Bytes::from_static(&[8; 32]),
     };
-    AuditPage { last: Link { number: 9, hash: deed.hash.clone() }, deeds: vec![deed] }
+    AuditPage { last: Link { number: 9, hash: audit_event.hash.clone() }, audit_events: vec![audit_event] }
 }
 
 fn standing() -> FeedStatus {
@@ -406,7 +406,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Backups(Box::new(Backups { cluster: "c".to_owned(), ..Default::default() })),
         QueryResult::Approvals(vec![Approval { number: 7, by: "ann".to_owned(), ..Approval::default() }]),
         QueryResult::Reports(vec![engine::catalog::health::Report { sequence: 7, ..Default::default() }]),
-        QueryResult::Deeds(deeds()),
+        QueryResult::AuditEvents(audit_events()),
     ]
 }
 
@@ -469,7 +469,7 @@ fn variant_of_question(question: &Query) -> usize {
         Query::Leases => 19,
         Query::LeaseChanges { .. } => 20,
         Query::Credentials => 21,
-        Query::Deeds { .. } => 22,
+        Query::AuditEvents { .. } => 22,
         Query::Fitness(_) => 23,
         Query::Collections(_) => 38,
         Query::Singleton { .. } => 24,
@@ -516,7 +516,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Leases(_) => 18,
         QueryResult::LeaseChanges(_) => 19,
         QueryResult::Credentials(_) => 20,
-        QueryResult::Deeds(_) => 21,
+        QueryResult::AuditEvents(_) => 21,
         QueryResult::Fitness(_) => 22,
         QueryResult::Collections(_) => 36,
         QueryResult::Singleton(_) => 23,

@@ -154,8 +154,12 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     };
     let both = async { tokio::join!(node.create_hub("bills", (1, Mode::Conservative), "ann"), dies).0 };
     drop(tokio::time::timeout(PATIENCE, Box::pin(both)).await.expect("both end").expect("it is created"));
-    let deeds = node.deeds(0, 100).await.expect("the catalog answers").deeds;
-    assert_eq!(deeds.iter().filter(|deed| deed.on == "bills").count(), 1, "{deeds:?}");
+    let audit_events = node.audit_events(0, 100).await.expect("the catalog answers").audit_events;
+    assert_eq!(
+        audit_events.iter().filter(|audit_event| audit_event.on == "bills").count(),
+        1,
+        "{audit_events:?}"
+    );
     for member in members {
         member.end(&net).await;
     }

@@ -10,7 +10,7 @@ use storage::{GroupKey, Recovered, Roster, Wal};
 use super::leader_balance::{end, three};
 use super::*;
 use crate::doctor::{Finding, OverlayDisk, examine_on};
-use crate::node::access::deed;
+use crate::node::access::audit_event;
 use crate::node::layout::VotersOf;
 use crate::node::opening::{CATALOG, place_of};
 use crate::partition::messages::Event;
@@ -198,7 +198,10 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     assert_eq!(keys(&second), before);
     let found = second.node.known_hub("later").await.err();
     assert!(matches!(found, Some(HubError::Unavailable(_))), "it cannot know: {found:?}");
-    assert!(second.node.note_deed("ann", deed("look", "order", "")).await.is_err(), "it would be lost");
+    assert!(
+        second.node.record_audit_event("ann", audit_event("look", "order", "")).await.is_err(),
+        "it would be lost"
+    );
     assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
     first.end(&net).await;
     second.end(&net).await;
@@ -244,7 +247,11 @@ async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
         has_all(&members).await;
     }
     for order in &orders {
-        members[0].node.note_deed("ann", deed("look", order.as_str(), "")).await.expect("it is written down");
+        members[0]
+            .node
+            .record_audit_event("ann", audit_event("look", order.as_str(), ""))
+            .await
+            .expect("it is written down");
         has_all(&members).await;
     }
     (members, orders)
@@ -299,8 +306,9 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
     for id in orders {
         assert!(hub.instance(id, false).await.expect("the two are a majority").is_some(), "{id} is lost");
     }
-    let deeds = members[0].node.deeds(0, 100).await.expect("the two are a majority").deeds;
-    assert_eq!(deeds.iter().filter(|deed| deed.verb == "look").count(), orders.len());
+    let audit_events =
+        members[0].node.audit_events(0, 100).await.expect("the two are a majority").audit_events;
+    assert_eq!(audit_events.iter().filter(|audit_event| audit_event.verb == "look").count(), orders.len());
     drop(hub);
     for member in members {
         assert_eq!(found_on(&member.end(net).await).expect("it opens").quarantined, [].into());
