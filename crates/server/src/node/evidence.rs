@@ -162,7 +162,7 @@ impl Node {
         let is_restarting = groups.iter().any(|group| self.hearing.is_restarting(*group));
         let (mut closed, me) = (self.closed_replicas(&groups), self.gateway().me());
         let open =
-            Vec::from_iter(groups.iter().filter_map(|(hub, partition)| self.seats.get(*hub, *partition)));
+            Vec::from_iter(groups.iter().filter_map(|(hub, partition)| self.registry.get(*hub, *partition)));
         let mut inspections = Vec::new();
         for (replica, address) in open {
             closed.remove(&replica.key);

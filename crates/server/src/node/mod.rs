@@ -94,7 +94,7 @@ pub struct Node {
     copies: Mailbox<SnapshotJob>,
     /// This node's identity and its connection to its peers.
     place: Place,
-    seats: ReplicaRegistry,
+    registry: ReplicaRegistry,
     hearing: Arc<PeerHandler>,
     /// The last layout read from the catalog; empty on a standalone node.
     known: watch::Sender<Arc<Layout>>,
@@ -271,7 +271,7 @@ impl Node {
         let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
         let uploads = uploads::UploadBudget::default();
-        let (seats, copies) = (ReplicaRegistry::default(), Mailbox::default());
+        let (registry, copies) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
         let kept = kept.map_err(system("read the lineage file"))?;
@@ -310,8 +310,8 @@ impl Node {
             outages: watch::Sender::default(),
             catalog_commands: watch::Sender::default(),
             hubs_in_doubt: tokio::sync::Notify::new(),
-            hearing: Arc::new(PeerHandler::new(seats.clone(), copies.clone(), leasing)),
-            seats,
+            hearing: Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing)),
+            registry,
             copies,
             known: watch::Sender::new(Arc::default()),
             known_services: watch::Sender::default(),

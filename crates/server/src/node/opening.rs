@@ -50,12 +50,12 @@ impl Node {
         let route = self.gateway().route((CATALOG, PartitionId(0)));
         let member = Member::new(route, self.uploads.clone());
         let has_catalog = !self.recovered_of(|(hub, _)| hub == CATALOG).is_empty();
-        if let Some(seated) = self.catalog_seat() {
+        if let Some(replica_spec) = self.catalog_spec() {
             // A new catalog would know none of the stored hubs, so they would be deleted.
             if !has_catalog && !self.hubs_here().is_empty() {
                 return Err(StartError::IdentityGone);
             }
-            match self.open_partition(CATALOG, Machine::Catalog, &seated, (None, Mode::Conservative)) {
+            match self.open_partition(CATALOG, Machine::Catalog, &replica_spec, (None, Mode::Conservative)) {
                 Ok(address) => member.opened(address),
                 // Other nodes have catalog replicas, and will replace this one.
                 Err(why) if why.is_damage() && self.is_one_of_several() => {
@@ -71,7 +71,7 @@ impl Node {
 
     /// The local catalog replica: recovered from the WAL, or created on the first node. Other nodes
     /// learn of theirs from the catalog.
-    fn catalog_seat(&self) -> Option<ReplicaSpec> {
+    fn catalog_spec(&self) -> Option<ReplicaSpec> {
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let known = recovered.keys().find(|key| place_of(**key).0 == CATALOG);
         match known {
@@ -136,21 +136,21 @@ impl Node {
         &self,
         hub: HubId,
         machine: Machine,
-        seated: &ReplicaSpec,
+        replica_spec: &ReplicaSpec,
         with: (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let partition = machine.partition();
         let lineage = Origin::lineage_of(with.0.as_ref().and_then(|links| links.origin.as_ref()));
-        let lineage = seated.founded.map_or(lineage, |founded| Lineage(founded.lineage));
+        let lineage = replica_spec.founded.map_or(lineage, |founded| Lineage(founded.lineage));
         let lineage = self.restarted_lineage(hub).unwrap_or(lineage);
-        let key = group_key((hub, partition), lineage, seated.replica);
+        let key = group_key((hub, partition), lineage, replica_spec.replica);
         if self.hearing.is_broken(hub, partition) {
             return Err(Halt::Storage(
                 "it failed to open earlier; check the server log and restart the node".to_owned(),
             ));
         }
         self.check_lineage(key)?;
-        self.try_open(key, machine, seated, with).inspect_err(|halt| {
+        self.try_open(key, machine, replica_spec, with).inspect_err(|halt| {
             if halt.is_shortage() {
                 // The replica is intact, so the next caller retries.
                 return;
@@ -165,12 +165,12 @@ impl Node {
         &self,
         key: GroupKey,
         machine: Machine,
-        seated: &ReplicaSpec,
+        replica_spec: &ReplicaSpec,
         (links, mode): (Option<Arc<HubLinks>>, Mode),
     ) -> Result<Address, Halt> {
         let (hub, partition) = place_of(key);
         // Other nodes may place too many replicas here. Opening them all would leave no descriptors for connections.
-        let (held, descriptors) = (self.seats.count() as u64, platform::real::descriptors_max());
+        let (held, descriptors) = (self.registry.count() as u64, platform::real::descriptors_max());
         if held >= descriptors / 4 * 3 && !matches!(machine, Machine::Catalog) {
             let why = format!(
                 "this node holds {held} replicas with a limit of {descriptors} file descriptors: raise \
@@ -181,7 +181,7 @@ impl Node {
         let path = self.tables_path(key);
         let options = storage::tables::Options { cache_bytes: self.pages_of(machine), ..Default::default() };
         let origin = links.as_ref().and_then(|hub| hub.origin.as_ref());
-        let (group, tables) = self.open_storage(key, seated, origin, &options)?;
+        let (group, tables) = self.open_storage(key, replica_spec, origin, &options)?;
         let disk = self.disk_of(hub);
         let core = Partition::open(Parts {
             machine,
@@ -194,23 +194,23 @@ impl Node {
                 ..self.tuning(hub, machine, mode)
             },
         })?;
-        let seat = ReplicaHandle::new(
+        let replica_handle = ReplicaHandle::new(
             (hub, partition),
             key,
             (path, options),
             (disk, self.gateway().links().clone()),
         );
-        let seat = Arc::new(seat);
-        seat.holds(&core.tables());
-        seated.others.iter().for_each(|(replica, node)| seat.learn(*replica, *node));
+        let replica_handle = Arc::new(replica_handle);
+        replica_handle.holds(&core.tables());
+        replica_spec.others.iter().for_each(|(replica, node)| replica_handle.learn(*replica, *node));
         // The catalog no longer lists an outgoing replica's node, although it may block a new replica there.
-        seat.learn(key.replica, self.gateway().me());
+        replica_handle.learn(key.replica, self.gateway().me());
         let address = self.next_address();
-        self.seats.put(Arc::clone(&seat), address.clone());
+        self.registry.put(Arc::clone(&replica_handle), address.clone());
         let lead = Lead::new((hub, partition), address.clone(), Arc::clone(self.gateway()));
         let outside = EffectExecutor {
             partition,
-            seat: Arc::clone(&seat),
+            replica_handle: Arc::clone(&replica_handle),
             copies: self.copies.clone(),
             address: address.clone(),
             hub: links,
@@ -239,7 +239,7 @@ impl Node {
     /// descriptors are reserved for the WAL and connections.
     pub(super) fn has_descriptors_for(&self, partitions: u32, placements: &[Placed]) -> Result<(), HubError> {
         let new = self.replicas_here(partitions, placements);
-        let (held, most) = ((self.seats.count() + new) as u64, platform::real::descriptors_max() / 2);
+        let (held, most) = ((self.registry.count() + new) as u64, platform::real::descriptors_max() / 2);
         if held > most { Err(HubError::Descriptors(held, most)) } else { Ok(()) }
     }
 
@@ -262,9 +262,9 @@ impl Node {
 
     /// A replica's Raft configuration. Each replica draws different election timeouts. Entries are retained for lagging
     /// members up to a limit, beyond which they get a snapshot. A witness cannot send one, so it has its own limit.
-    fn group_config(&self, key: GroupKey, seated: &ReplicaSpec) -> replication::Config {
-        let mut config = replication::Config::new(key, seated.voters.clone());
-        config.may_have_company = seated.may_have_company;
+    fn group_config(&self, key: GroupKey, replica_spec: &ReplicaSpec) -> replication::Config {
+        let mut config = replication::Config::new(key, replica_spec.voters.clone());
+        config.may_have_company = replica_spec.may_have_company;
         config.seed = key.partition;
         config.limits.catch_up_bytes_max = self.config.node.catch_up_bytes_max;
         config.limits.behind_bytes_max = match ReplicaId(key.replica).is_witness() {
@@ -278,7 +278,7 @@ impl Node {
     fn open_storage(
         &self,
         key: GroupKey,
-        seated: &ReplicaSpec,
+        replica_spec: &ReplicaSpec,
         origin: Option<&Origin>,
         options: &storage::tables::Options,
     ) -> Result<(Group, Arc<storage::Tables>), Halt> {
@@ -287,10 +287,10 @@ impl Node {
         let recovered = || self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         let disk = self.disk_of(hub);
         // A replica whose log is corrupt has run before, and resyncs from its peers.
-        let founding = match (seated.founded, origin) {
+        let founding = match (replica_spec.founded, origin) {
             _ if self.hearing.suspects.contains(key) => None,
-            (Some(founded), _) => is_founding(seated, recovered().get(&key)).then_some(founded.index),
-            (None, Some(origin)) => founding_index((origin, partition), seated, recovered().get(&key)),
+            (Some(founded), _) => is_founding(replica_spec, recovered().get(&key)).then_some(founded.index),
+            (None, Some(origin)) => founding_index((origin, partition), replica_spec, recovered().get(&key)),
             (None, None) => None,
         };
         if founding.is_some() {
@@ -305,7 +305,7 @@ impl Node {
         // Allocate separately: an idle file frees its memory, whereas the replica's stays in use.
         let open = || storage::tables::snapshot::open(Arc::clone(&disk), &path, compacted, options.clone());
         let tables = Arc::new(super::threads::apart(open)?);
-        let config = self.group_config(key, seated);
+        let config = self.group_config(key, replica_spec);
         self.stores.send(StoreJob::Opened(Arc::downgrade(&tables), self.disk_short(hub)));
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };

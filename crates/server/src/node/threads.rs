@@ -21,7 +21,8 @@ impl Node {
         let (store_metrics, calm) = (self.metrics.log.clone(), self.platform.calm);
         let clock = Arc::clone(&self.platform.clock);
         let interval = self.config.storage.scrub_interval;
-        let scrubber = Scrubber::new(self.seats.clone(), store_metrics.clone(), interval, clock.monotonic());
+        let scrubber =
+            Scrubber::new(self.registry.clone(), store_metrics.clone(), interval, clock.monotonic());
         shared_log.open(log, self.metrics.log.clone(), Arc::clone(&self.platform.clock));
         let mut threads = vec![
             begin("outlast-log", move || log_writer::run(&shared_log, calm))?,
@@ -34,7 +35,7 @@ impl Node {
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
             let room = self.hearing.room.clone();
             let copies =
-                SnapshotTransfers::new(self.copies.clone(), self.seats.clone(), room, clock, received);
+                SnapshotTransfers::new(self.copies.clone(), self.registry.clone(), room, clock, received);
             let work = move || {
                 platform::real::give_way();
                 copies.run();

@@ -105,7 +105,7 @@ pub struct EffectExecutor {
     /// Which partition of the hub this is.
     pub partition: PartitionId,
     /// The replica's identity and its links to the group.
-    pub seat: Arc<ReplicaHandle>,
+    pub replica_handle: Arc<ReplicaHandle>,
     /// The snapshot thread.
     pub copies: Mailbox<SnapshotJob>,
     /// This replica's address.
@@ -178,7 +178,7 @@ impl EffectExecutor {
     /// Sends snapshots to replicas that the log cannot catch up.
     pub(super) fn carry(&self, partition: &mut Partition, behind: impl Iterator<Item = u64>) {
         for to in behind {
-            if !self.seat.begin_carrying(to) {
+            if !self.replica_handle.begin_carrying(to) {
                 continue;
             }
             let rows = partition.rows_for(to);
@@ -187,14 +187,20 @@ impl EffectExecutor {
             };
             match rows.map(|rows| (members(&rows), rows)) {
                 Ok((Some(members), rows)) => {
-                    let send = OutgoingSnapshot { seat: Arc::clone(&self.seat), to, rows, members };
+                    let send = OutgoingSnapshot {
+                        replica_handle: Arc::clone(&self.replica_handle),
+                        to,
+                        rows,
+                        members,
+                    };
                     self.copies.send(SnapshotJob::Send(Box::new(send)));
                 }
                 // The tables are older than the log, which the core detects on its own.
-                Ok((None, _)) => self.seat.end_carrying(to),
+                Ok((None, _)) => self.replica_handle.end_carrying(to),
                 Err(why) => {
-                    let (seat, members) = (Arc::clone(&self.seat), partition.group().members().clone());
-                    self.copies.send(SnapshotJob::Failed { seat, to, members, why: Box::new(why) });
+                    let (replica_handle, members) =
+                        (Arc::clone(&self.replica_handle), partition.group().members().clone());
+                    self.copies.send(SnapshotJob::Failed { replica_handle, to, members, why: Box::new(why) });
                 }
             }
         }
@@ -205,18 +211,20 @@ impl EffectExecutor {
         let Some(index) = replaced else {
             // A halted replica's log may need the snapshot at the next start.
             if !partition.is_replaced() && partition.halted.is_none() {
-                self.seat.discard_brought();
+                self.replica_handle.discard_brought();
             }
             return;
         };
         self.stores.send(StoreJob::Opened(Arc::downgrade(&partition.tables()), self.disk_short.clone()));
-        self.seat.holds(&partition.tables());
-        if let Err(error) = storage::tables::snapshot::adopt(self.seat.disk.as_ref(), &self.seat.path) {
+        self.replica_handle.holds(&partition.tables());
+        if let Err(error) =
+            storage::tables::snapshot::adopt(self.replica_handle.disk.as_ref(), &self.replica_handle.path)
+        {
             return self.address.send(Event::Failed { why: error.to_string() });
         }
         let partition = self.partition.0;
         tracing::info!(partition, index, "installed a snapshot from another replica");
-        self.seat.end_bringing();
+        self.replica_handle.end_bringing();
     }
 
     pub(super) fn perform(&self, partition: &mut Partition, perform: Perform, now: Timestamp) {
@@ -224,7 +232,7 @@ impl EffectExecutor {
             (Perform::Leading(epoch), hub) => {
                 self.metrics.partitions.leader_changes.inc();
                 // A new leader has discarded the desired membership.
-                self.seat.has_heard(&MembersWanted::default());
+                self.replica_handle.has_heard(&MembersWanted::default());
                 self.lead.begins(epoch);
                 self.follow.notify_one();
                 if let Some(hub) = hub {
@@ -353,7 +361,7 @@ impl EffectExecutor {
     }
 
     fn warn(&self, of: &codes::Code, instance: &str) {
-        let (code, hub, partition) = (of.id, self.seat.hub.0, self.partition.0);
+        let (code, hub, partition) = (of.id, self.replica_handle.hub.0, self.partition.0);
         tracing::warn!(code, hub, partition, instance, "{}", of.title);
     }
 
@@ -368,7 +376,7 @@ impl EffectExecutor {
 
     /// Reports that a condition has started or cleared.
     pub(super) fn tell_trouble(&self, trouble: Trouble, stands: bool) {
-        let (hub, partition) = (self.seat.hub.0, self.partition.0);
+        let (hub, partition) = (self.replica_handle.hub.0, self.partition.0);
         let code = match trouble {
             Trouble::WitnessFull => &codes::WITNESS_FULL,
             Trouble::Disputed => &codes::ROWS_DISPUTED,
@@ -386,7 +394,7 @@ impl EffectExecutor {
 
     pub(super) fn halted(&self, why: &Halt) {
         if why.is_damage() {
-            self.seat.damaged();
+            self.replica_handle.damaged();
         }
         tracing::error!(
             code = codes::PARTITION_HALTED.id,
@@ -397,7 +405,7 @@ impl EffectExecutor {
         if let Some(route) = self.hub.as_ref().and_then(|hub| hub.routes.get(self.partition.0 as usize)) {
             route.halted_here(why);
         }
-        self.seat.halted();
+        self.replica_handle.halted();
         self.metrics.partitions.halted.inc();
     }
 }

@@ -41,7 +41,7 @@ pub enum SnapshotJob {
     /// A snapshot that a replica needs cannot be read at all.
     Failed {
         /// The local replica.
-        seat: Arc<ReplicaHandle>,
+        replica_handle: Arc<ReplicaHandle>,
         /// The replica that needs the snapshot.
         to: u64,
         /// The group's membership.
@@ -71,7 +71,7 @@ pub enum SnapshotJob {
 #[derive(Debug)]
 pub struct OutgoingSnapshot {
     /// The local replica.
-    pub seat: Arc<ReplicaHandle>,
+    pub replica_handle: Arc<ReplicaHandle>,
     /// The replica that needs the snapshot.
     pub to: u64,
     /// The current checkpoint's rows.

@@ -209,10 +209,10 @@ pub struct HostedReplica {
 }
 
 impl HostedReplica {
-    fn new(core: Partition, seated: &ReplicaSpec) -> Self {
+    fn new(core: Partition, replica_spec: &ReplicaSpec) -> Self {
         Self {
-            replica: seated.replica.0,
-            nodes: seated.others.clone(),
+            replica: replica_spec.replica.0,
+            nodes: replica_spec.others.clone(),
             harm: None,
             core,
             outputs: Outputs::default(),
@@ -446,16 +446,16 @@ impl Process {
         };
         process.suspects.found(&recovered.remains);
         if setup.sites > 0 {
-            let Some(seated) = process.catalog_seat() else { return Ok(process) };
-            match process.open(setup, disk, CATALOG, &seated) {
+            let Some(replica_spec) = process.catalog_spec() else { return Ok(process) };
+            match process.open(setup, disk, CATALOG, &replica_spec) {
                 Err(StartError::Damaged(_)) if is_harmed && !disk.is_halted() => {
-                    process.closed.insert(CATALOG, seated.replica.0);
+                    process.closed.insert(CATALOG, replica_spec.replica.0);
                 }
                 opened => opened?,
             }
             return Ok(process);
         }
-        let seated = ReplicaSpec {
+        let replica_spec = ReplicaSpec {
             replica: ReplicaId(setup.replica_on(node_id(life.node))),
             voters: setup.first_voters().map(ReplicaId).collect(),
             others: (1..=setup.nodes).map(NodeId).map(|node| (setup.replica_on(node), node)).collect(),
@@ -463,13 +463,13 @@ impl Process {
             founded: None,
         };
         for partition in (0..setup.partitions).map(PartitionId).filter(|_| !setup.is_recovery()) {
-            process.open(setup, disk, partition, &seated)?;
+            process.open(setup, disk, partition, &replica_spec)?;
         }
         Ok(process)
     }
 
     /// The catalog replica found in the WAL, or the founding one at the first node's first start.
-    fn catalog_seat(&self) -> Option<ReplicaSpec> {
+    fn catalog_spec(&self) -> Option<ReplicaSpec> {
         let replica = |key: &GroupKey| (place_of(*key) == CATALOG).then_some(key.replica);
         let known = self.recovered.keys().find_map(replica);
         let founds = (self.life == ProcessId { node: 0, number: 1 }).then_some(1);
@@ -489,14 +489,15 @@ impl Process {
         setup: &Setup,
         disk: &SimDisk,
         partition: PartitionId,
-        seated: &ReplicaSpec,
+        replica_spec: &ReplicaSpec,
     ) -> Result<(), StartError> {
-        let key = key_of(partition, seated.replica.0);
+        let key = key_of(partition, replica_spec.replica.0);
         let log = self.recovered.remove(&key);
         let origin = setup.backup.as_ref().and_then(|backup| backup.origin.as_ref());
-        let founding = origin.and_then(|origin| founding_index((origin, partition), seated, log.as_ref()));
         let founding =
-            founding.or(seated.founded.filter(|_| is_founding(seated, log.as_ref())).map(|it| it.index));
+            origin.and_then(|origin| founding_index((origin, partition), replica_spec, log.as_ref()));
+        let founding = founding
+            .or(replica_spec.founded.filter(|_| is_founding(replica_spec, log.as_ref())).map(|it| it.index));
         if founding.is_some() {
             snapshot::install(disk, &staged_path(partition), &tables_path(partition))?;
         }
@@ -505,8 +506,8 @@ impl Process {
         let tables = Arc::new(snapshot::open(disk, &path, compacted, tables_options())?);
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
-        let config = group_config(setup, key, seated.voters.clone());
-        let config = Config { may_have_company: seated.may_have_company, ..config };
+        let config = group_config(setup, key, replica_spec.voters.clone());
+        let config = Config { may_have_company: replica_spec.may_have_company, ..config };
         let group = match self.suspects.take(key) {
             Some(suspect) => Group::open_blank(config, suspect).map_err(Halt::from)?,
             None => open_group(config, log, (&path, applied), founding)?,
@@ -517,10 +518,10 @@ impl Process {
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
         let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
-        let lineage = seated.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
+        let lineage = replica_spec.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
         let parts = Parts { machine, group, tables, lineage, tuning };
         let core = Partition::open(parts)?;
-        self.residents.insert(partition, HostedReplica::new(core, seated));
+        self.residents.insert(partition, HostedReplica::new(core, replica_spec));
         Ok(())
     }
 

@@ -94,7 +94,9 @@ impl World {
                 seeds(&layout).into_iter().for_each(|seeds| self.know_seeds(life, seeds));
             }
             Action::Register(node) => self.propose(life, catalog::Command::RegisterNode(node), Call::Change),
-            Action::OpenReplica(group, spec, _) => self.seat(life, partition_of(group), &spec)?,
+            Action::OpenReplica(group, spec, _) => {
+                self.open_hosted_replica(life, partition_of(group), &spec)?
+            }
             Action::SetMembers(placement, reachable) => self.set_members(life, &placement, &reachable)?,
             Action::QueryMembers(mut queries) => {
                 queries.sort_by_key(|query| partition_of(query.group()));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use control::repair::ReplicaFault;
 use engine::id::PartitionId;
 use replication::LogId;
-use server::node::cluster::corrupt_replicas::{blank_seat, clear};
+use server::node::cluster::corrupt_replicas::{blank_spec, clear};
 use server::node::cluster::scrubber::{Found, scrub};
 use server::partition::core::Halt;
 use server::partition::messages::Event;
@@ -93,7 +93,7 @@ impl World {
         let disk = machine.disk.clone();
         let process = machine.process(life).filter(|it| it.closed.get(&partition) == Some(&key.replica));
         let Some(process) = process else { return Ok(()) };
-        let Some(seated) = blank_seat(&process.control.layout, key, node_id(life.node), leader) else {
+        let Some(replica_spec) = blank_spec(&process.control.layout, key, node_id(life.node), leader) else {
             return Ok(());
         };
         if clear(&disk, &tables_path(partition), floor).is_err() {
@@ -104,7 +104,7 @@ impl World {
         self.marks.reach("damaged replica begins blank");
         self.trace.line(format_args!("{} node {} is blank in {partition:?}: {floor:?}", self.now, life.node));
         self.checkers.members.on_blank(partition, key.replica);
-        self.seat(life, partition, &seated)
+        self.open_hosted_replica(life, partition, &replica_spec)
     }
 
     /// Describes any unrepaired corruption, detected or not.

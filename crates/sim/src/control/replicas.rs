@@ -9,19 +9,19 @@ use crate::cluster::queue::ProcessId;
 use crate::violation::Violation;
 
 impl World {
-    pub(super) fn seat(
+    pub(super) fn open_hosted_replica(
         &mut self,
         life: ProcessId,
         partition: PartitionId,
-        seated: &ReplicaSpec,
+        replica_spec: &ReplicaSpec,
     ) -> Result<(), Violation> {
         let setup = self.setup.clone();
         let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
         let (disk, is_harmed) = (machine.disk.clone(), self.harmed.contains(&life.node));
         let Some(process) = machine.process(life) else { return Ok(()) };
-        let opened = process.open(&setup, &disk, partition, seated);
+        let opened = process.open(&setup, &disk, partition, replica_spec);
         if let (Err(StartError::Damaged(why)), true) = (&opened, is_harmed && !disk.is_halted()) {
-            process.closed.insert(partition, seated.replica.0);
+            process.closed.insert(partition, replica_spec.replica.0);
             self.marks.reach("damaged replica did not open");
             self.trace.line(format_args!("{} node {} closes {partition:?}: {why}", self.now, life.node));
             return Ok(());
@@ -33,7 +33,7 @@ impl World {
         let has_failed = self.nodes.get(life.node).is_some_and(|machine| machine.may_halt());
         match opened {
             Ok(()) => {
-                let replica = seated.replica.0;
+                let replica = replica_spec.replica.0;
                 self.trace
                     .line(format_args!("{} node {} seats {partition:?} {replica}", self.now, life.node));
                 self.opened(life, partition)

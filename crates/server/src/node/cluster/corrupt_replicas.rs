@@ -96,7 +96,7 @@ impl Node {
     fn begin_blank(&self, key: GroupKey, floor: LogId) {
         let (layout, place @ (id, partition)) = (Arc::clone(&self.known.borrow()), place_of(key));
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
-        let Some(seated) = blank_seat(&layout, key, self.gateway().me(), self.leader_of(place)) else {
+        let Some(replica_spec) = blank_spec(&layout, key, self.gateway().me(), self.leader_of(place)) else {
             return;
         };
         if (hub.is_none() && id != CATALOG) || self.check_lineage(key).is_err() {
@@ -107,8 +107,8 @@ impl Node {
             return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }
         self.hearing.mended(place);
-        self.open_replica(place, &seated, hub);
-        if self.seats.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
+        self.open_replica(place, &replica_spec, hub);
+        if self.registry.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
             // For example, the disk is full.
             return self.hearing.broke(place, Broken::Damaged(key));
         }
@@ -124,7 +124,7 @@ impl Node {
 }
 
 /// How to reopen a covered replica. `None` if a `leader` can replace it instead, or the layout lacks its group.
-pub fn blank_seat(
+pub fn blank_spec(
     layout: &Layout,
     key: GroupKey,
     here: NodeId,

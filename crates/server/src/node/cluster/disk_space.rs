@@ -36,25 +36,29 @@ impl SpaceShortages {
     }
 
     /// Whether a snapshot of this size may fit. Starting one that cannot would use up the WAL's space.
-    pub(super) fn admits(&self, seat: &ReplicaHandle, bytes: u64) -> bool {
-        let may_fit = free_beside(seat).is_none_or(|free| bytes <= free);
+    pub(super) fn admits(&self, replica_handle: &ReplicaHandle, bytes: u64) -> bool {
+        let may_fit = free_beside(replica_handle).is_none_or(|free| bytes <= free);
         if !may_fit {
-            self.found_none(seat, bytes);
+            self.found_none(replica_handle, bytes);
         }
         may_fit
     }
 
     /// Records a discarded snapshot. Its file exceeds the size of its rows by an unknown amount.
-    pub(super) fn failed(&self, seat: &ReplicaHandle, error: &storage::Error) {
+    pub(super) fn failed(&self, replica_handle: &ReplicaHandle, error: &storage::Error) {
         if matches!(error, storage::Error::Full { .. }) {
-            self.found_none(seat, free_beside(seat).unwrap_or(0).saturating_mul(2).max(1));
+            self.found_none(
+                replica_handle,
+                free_beside(replica_handle).unwrap_or(0).saturating_mul(2).max(1),
+            );
         }
     }
 
     /// Logs only once, because the leader offers the snapshot every other second.
-    fn found_none(&self, seat: &ReplicaHandle, needed: u64) {
-        if self.lacks(seat.key, needed) {
-            let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, seat.hub.0, seat.partition.0);
+    fn found_none(&self, replica_handle: &ReplicaHandle, needed: u64) {
+        if self.lacks(replica_handle.key, needed) {
+            let (code, hub, partition) =
+                (codes::ROWS_TOO_LARGE.id, replica_handle.hub.0, replica_handle.partition.0);
             tracing::warn!(code, hub, partition, needed, "not enough disk space for a snapshot");
         }
     }
@@ -68,8 +72,8 @@ impl SpaceShortages {
     }
 
     /// Clears the shortage after a complete transfer.
-    pub(super) fn fitted(&self, seat: &ReplicaHandle) {
-        self.lock().remove(&seat.key);
+    pub(super) fn fitted(&self, replica_handle: &ReplicaHandle) {
+        self.lock().remove(&replica_handle.key);
     }
 
     /// The replicas that still do not fit.
@@ -80,8 +84,8 @@ impl SpaceShortages {
     }
 }
 
-fn free_beside(seat: &ReplicaHandle) -> Option<u64> {
-    seat.disk.free_bytes(seat.path.parent().unwrap_or(Path::new(""))).ok()
+fn free_beside(replica_handle: &ReplicaHandle) -> Option<u64> {
+    replica_handle.disk.free_bytes(replica_handle.path.parent().unwrap_or(Path::new(""))).ok()
 }
 
 impl Node {

@@ -141,8 +141,8 @@ impl Node {
             held: self.hearing.held(now),
         };
         for HandOver { group, from, to } in memory.hand_overs(around, self.gateway().me(), now) {
-            if let Some((seat, address)) = self.seats.get(group.0, group.1)
-                && let Some(replica) = seat.replica_on(to)
+            if let Some((replica_handle, address)) = self.registry.get(group.0, group.1)
+                && let Some(replica) = replica_handle.replica_on(to)
             {
                 tracing::info!(hub = group.0.0, partition = group.1.0, %to, "transferring partition leadership");
                 address.send(Event::HandOver { to: vec![replica] });

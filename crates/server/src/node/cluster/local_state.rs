@@ -30,17 +30,17 @@ impl LocalState for Node {
     }
 
     fn may_open(&self, (hub, partition): Group) -> bool {
-        self.seats.get(hub, partition).is_none()
+        self.registry.get(hub, partition).is_none()
             && !self.hearing.is_broken(hub, partition)
             && self.hearing.ended.key_of((hub, partition)).is_none()
     }
 
     fn hosted_replicas(&self) -> Vec<GroupKey> {
-        self.seats.all().iter().map(|(replica, _)| replica.key).collect()
+        self.registry.all().iter().map(|(replica, _)| replica.key).collect()
     }
 
     fn faulty_replicas(&self) -> Vec<(GroupKey, ReplicaFault)> {
-        let open = self.seats.all().into_iter().filter_map(|(it, _)| Some((it.key, fault_of(&it)?)));
+        let open = self.registry.all().into_iter().filter_map(|(it, _)| Some((it.key, fault_of(&it)?)));
         let unopened = self.hearing.unopened().into_iter().map(|(key, why)| {
             (key, if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed })
         });

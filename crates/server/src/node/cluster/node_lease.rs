@@ -359,15 +359,17 @@ impl Node {
         }
         // A replica that is opening may have passed its lineage check already. Wait until the registry lists it.
         tokio::task::block_in_place(|| drop(leasing.lock_opening()));
-        for (seat, _) in self.seats.all() {
-            let group = (seat.hub, seat.partition);
+        for (replica_handle, _) in self.registry.all() {
+            let group = (replica_handle.hub, replica_handle.partition);
             // A replica of the new lineage may have replaced it while another was closing.
-            if news.count(group, Lineage(seat.key.lineage)) || self.seats.find(seat.key).is_none() {
+            if news.count(group, Lineage(replica_handle.key.lineage))
+                || self.registry.find(replica_handle.key).is_none()
+            {
                 continue;
             }
             let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
             tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
-            self.end_replica(group, Lineage(seat.key.lineage + 1)).await;
+            self.end_replica(group, Lineage(replica_handle.key.lineage + 1)).await;
         }
         leasing.lock().lease.adopt(&news);
     }
@@ -380,7 +382,7 @@ impl Node {
             let code = codes::NOT_SERVING.id;
             tracing::error!(code, ?missing, seeds, "stopped serving: cannot reach a quorum of seed nodes");
         }
-        self.seats.all().iter().for_each(|(_, address)| address.send(Event::Woke));
+        self.registry.all().iter().for_each(|(_, address)| address.send(Event::Woke));
     }
 }
 

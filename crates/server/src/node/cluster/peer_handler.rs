@@ -31,7 +31,7 @@ use crate::transport::links::{FrameHandler, Peer};
 /// The state shared between peer sessions and the node's cluster tasks.
 #[derive(Debug)]
 pub(crate) struct PeerHandler {
-    pub(crate) seats: ReplicaRegistry,
+    pub(crate) registry: ReplicaRegistry,
     pub(crate) copies: Mailbox<SnapshotJob>,
     /// Snapshots that did not fit on the disk.
     pub(crate) room: SpaceShortages,
@@ -107,9 +107,9 @@ fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
 }
 
 impl PeerHandler {
-    pub(crate) fn new(seats: ReplicaRegistry, copies: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
+    pub(crate) fn new(registry: ReplicaRegistry, copies: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
         Self {
-            seats,
+            registry,
             copies,
             room: SpaceShortages::default(),
             leasing,
@@ -323,15 +323,15 @@ impl FrameHandler for PeerHandler {
             heard.silence.ends(peer.node);
             heard.is_news = true;
         }
-        self.seats.all().iter().for_each(|(seat, _)| seat.meet(peer.node));
-        self.seats.stir(peer.node);
+        self.registry.all().iter().for_each(|(replica_handle, _)| replica_handle.meet(peer.node));
+        self.registry.stir(peer.node);
         self.leasing.connected(peer.node);
         self.heard_moved.notify_one();
         self.catalog_moved();
     }
 
     fn heard(&self, from: NodeId, frame: Frame) {
-        let Some(rest) = self.seats.heard(from, frame, &self.copies) else { return };
+        let Some(rest) = self.registry.heard(from, frame, &self.copies) else { return };
         match rest.kind {
             Some(Kind::CatalogMoved(_)) => self.catalog_moved(),
             Some(Kind::Raft(message)) => self.suspects.heard(&message),
@@ -365,7 +365,7 @@ impl FrameHandler for PeerHandler {
                 drop(heard);
                 if is_news {
                     // The groups it led may be idle, and its runner cannot notify them.
-                    self.seats.stir(from);
+                    self.registry.stir(from);
                 }
                 self.heard_moved.notify_one();
             }
@@ -386,6 +386,6 @@ impl FrameHandler for PeerHandler {
         heard.is_news = true;
         drop(heard);
         self.heard_moved.notify_one();
-        self.seats.stir(peer.node);
+        self.registry.stir(peer.node);
     }
 }

@@ -174,7 +174,7 @@ impl Node {
     /// If this node has a catalog replica, waits until the catalog has a leader. A new catalog is durable from then
     /// on.
     pub async fn has_founded(&self) -> Result<(), StartError> {
-        if self.seats.get(CATALOG, PartitionId(0)).is_some() {
+        if self.registry.get(CATALOG, PartitionId(0)).is_some() {
             self.catalog.route.leads().await.map_err(StartError::Catalog)?;
         }
         Ok(())

@@ -22,9 +22,9 @@ type Table = BTreeMap<(HubId, PartitionId), (Arc<ReplicaHandle>, Address)>;
 
 impl ReplicaRegistry {
     /// Registers a newly opened replica.
-    pub(crate) fn put(&self, seat: Arc<ReplicaHandle>, address: Address) {
-        let place = (seat.hub, seat.partition);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (seat, address));
+    pub(crate) fn put(&self, replica_handle: Arc<ReplicaHandle>, address: Address) {
+        let place = (replica_handle.hub, replica_handle.partition);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (replica_handle, address));
     }
 
     /// Unregisters a replica without stopping it.
@@ -36,7 +36,11 @@ impl ReplicaRegistry {
     pub(crate) fn take_hub(&self, hub: HubId) -> Vec<Arc<ReplicaHandle>> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let places: Vec<_> = table.keys().filter(|place| place.0 == hub).copied().collect();
-        places.iter().filter_map(|place| table.remove(place)).map(|(seat, _)| seat).collect()
+        places
+            .iter()
+            .filter_map(|place| table.remove(place))
+            .map(|(replica_handle, _)| replica_handle)
+            .collect()
     }
 
     /// Ordered by hub and partition.
@@ -62,7 +66,8 @@ impl ReplicaRegistry {
 
     /// Wakes the groups with a replica on a node that connected or disconnected: they may have lost their leader.
     pub(crate) fn stir(&self, node: NodeId) {
-        let with = self.all().into_iter().filter(|(seat, _)| seat.replica_on(node).is_some());
+        let with =
+            self.all().into_iter().filter(|(replica_handle, _)| replica_handle.replica_on(node).is_some());
         with.for_each(|(_, address)| address.send(Event::Stirred));
     }
 
@@ -70,7 +75,7 @@ impl ReplicaRegistry {
     pub(crate) fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<SnapshotJob>) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
-                Some((seat, address)) => deliver((&seat, &address), from, message),
+                Some((replica_handle, address)) => deliver((&replica_handle, &address), from, message),
                 None => return Some(Frame { kind: Some(Kind::Raft(message)), agreed: frame.agreed }),
             },
             Some(Kind::Rows(part)) => copies.send(SnapshotJob::Part { from, part }),
@@ -86,18 +91,18 @@ impl ReplicaRegistry {
     }
 }
 
-fn deliver((seat, address): (&ReplicaHandle, &Address), from: NodeId, message: Raft) {
-    if message.lineage != seat.key.lineage || message.to != seat.key.replica {
+fn deliver((replica_handle, address): (&ReplicaHandle, &Address), from: NodeId, message: Raft) {
+    if message.lineage != replica_handle.key.lineage || message.to != replica_handle.key.replica {
         return;
     }
-    match seat.node_of(message.from) {
+    match replica_handle.node_of(message.from) {
         Some(node) if node != from => return,
         Some(_) => {}
         // This node has not read the sender's placement yet.
-        None => seat.learn(message.from, from),
+        None => replica_handle.learn(message.from, from),
     }
     // The leader balancer does not know of the corruption, and a transfer would abort the repair's snapshot.
-    if seat.is_damaged() && replication::is_hand_over(&message.bytes) {
+    if replica_handle.is_damaged() && replication::is_hand_over(&message.bytes) {
         return;
     }
     address.send_unless_flooded(Event::Received { from: message.from, bytes: message.bytes });

@@ -25,7 +25,7 @@ impl Node {
             replica = key.replica,
             "evicted a corrupt replica; it will be rebuilt from the healthy ones"
         );
-        if let Some((replica, _)) = self.seats.find(key) {
+        if let Some((replica, _)) = self.registry.find(key) {
             replica.damaged();
         }
     }
@@ -33,9 +33,9 @@ impl Node {
     /// Deletes all replicas of a removed hub, including unopened ones: a corrupt replica keeps the WAL from freeing
     /// segments.
     pub(in crate::node) fn forget_replicas(&self, hub: HubId) {
-        let seats = self.seats.take_hub(hub);
-        let mut groups: Vec<GroupKey> = seats.iter().map(|seat| seat.key).collect();
-        let mut halted = seats.iter().filter(|seat| seat.has_halted()).count();
+        let registry = self.registry.take_hub(hub);
+        let mut groups: Vec<GroupKey> = registry.iter().map(|replica_handle| replica_handle.key).collect();
+        let mut halted = registry.iter().filter(|replica_handle| replica_handle.has_halted()).count();
         groups.extend(self.recovered_of(|(of, _)| of == hub));
         for (key, _) in self.hearing.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
             self.hearing.mended(place_of(key));

@@ -38,7 +38,7 @@ impl Node {
         };
         let _opening = self.hearing.leasing.lock_opening();
         // A restart may have opened it since the caller checked. Its log is handed out only once.
-        if self.seats.get(id, partition).is_some() {
+        if self.registry.get(id, partition).is_some() {
             return;
         }
         let address =
@@ -63,11 +63,11 @@ impl Node {
         if let Ok(member) = self.member_of(hub, partition) {
             member.release().await;
         }
-        self.seats.remove(hub, partition);
+        self.registry.remove(hub, partition);
     }
 
     pub(super) fn set_members(&self, placement: &PlacementView, reachable: &BTreeSet<NodeId>) {
-        let Some((replica, address)) = self.seats.get(placement.hub, placement.partition) else { return };
+        let Some((replica, address)) = self.registry.get(placement.hub, placement.partition) else { return };
         placement.replicas.iter().for_each(|placed| replica.learn(placed.replica, placed.node));
         let wanted = MembersWanted::of(placement, replica.key.replica, &replica.heard(), |node| {
             reachable.contains(&node)
@@ -79,13 +79,13 @@ impl Node {
 
     /// False if the replica holds entries that its leader has lost: an operator must decide about those.
     pub(super) async fn is_redundant(&self, key: GroupKey, leader: Applied) -> bool {
-        let Some((_, address)) = self.seats.find(key) else { return false };
+        let Some((_, address)) = self.registry.find(key) else { return false };
         address.compare(leader).await == Ok(true)
     }
 
     pub(super) async fn remove_replica(&self, key: GroupKey) {
         let _not_restarting = self.changing_hubs.lock().await;
-        let Some((replica, _)) = self.seats.find(key) else { return };
+        let Some((replica, _)) = self.registry.find(key) else { return };
         let (group, halted) = (place_of(key), &self.metrics.partitions.halted);
         tracing::info!(hub = group.0.0, partition = group.1.0, replica = key.replica, "removing a replica");
         self.release_replica(group).await;

@@ -111,7 +111,7 @@ impl Node {
         if self.hearing.is_restarting(group) {
             self.reopen(&closed);
         }
-        self.seats
+        self.registry
             .find(closed.key)
             .map(drop)
             .ok_or_else(|| "it did not open again; its node's log has the cause".to_owned())
@@ -178,7 +178,7 @@ impl Node {
         if self.hearing.paused((hub, partition)).is_some() {
             return Err("an injected fault has paused it; see `outlast fault list`");
         }
-        let open = self.seats.get(hub, partition).filter(|_| !self.hearing.is_broken(hub, partition));
+        let open = self.registry.get(hub, partition).filter(|_| !self.hearing.is_broken(hub, partition));
         let (replica, address) = open.ok_or("the node has no open replica of the partition")?;
         let log = &self.metrics.log;
         if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {

@@ -24,7 +24,7 @@ const FIRST_AFTER_MAX: Duration = Duration::from_secs(3_600);
 /// The progress of the current pass.
 #[derive(Debug)]
 pub(in crate::node) struct Scrubber {
-    seats: ReplicaRegistry,
+    registry: ReplicaRegistry,
     metrics: LogMetrics,
     interval: Duration,
     /// The replicas still to scrub. The last one is in progress.
@@ -37,13 +37,13 @@ pub(in crate::node) struct Scrubber {
 impl Scrubber {
     /// `interval` is the time between passes; zero disables scrubbing.
     pub(in crate::node) fn new(
-        seats: ReplicaRegistry,
+        registry: ReplicaRegistry,
         metrics: LogMetrics,
         interval: Duration,
         now: Duration,
     ) -> Self {
         let due_at = if interval.is_zero() { Duration::MAX } else { now + interval.min(FIRST_AFTER_MAX) };
-        Self { seats, metrics, interval, left: Vec::new(), from: Vec::new(), due_at }
+        Self { registry, metrics, interval, left: Vec::new(), from: Vec::new(), due_at }
     }
 
     /// Takes a step if one is due, and returns when the next one is.
@@ -52,17 +52,17 @@ impl Scrubber {
             return self.due_at;
         }
         if self.left.is_empty() {
-            self.left = self.seats.all().into_iter().map(|(seat, _)| seat).collect();
+            self.left = self.registry.all().into_iter().map(|(replica_handle, _)| replica_handle).collect();
             // A restart ends a pass. If each began with the same replica, the last ones might never be read.
             let any = usize::try_from(clock.wall().subsec_micros()).unwrap_or(0);
             let first = any.checked_rem(self.left.len()).unwrap_or(0);
             self.left.rotate_left(first);
         }
-        if let Some(seat) = self.left.pop() {
+        if let Some(replica_handle) = self.left.pop() {
             let from = std::mem::take(&mut self.from);
-            if let Some(next) = self.read(&seat, from) {
+            if let Some(next) = self.read(&replica_handle, from) {
                 self.from = next;
-                self.left.push(seat);
+                self.left.push(replica_handle);
             }
         }
         let pause = if self.left.is_empty() {
@@ -76,19 +76,19 @@ impl Scrubber {
     }
 
     /// Returns the key to continue from. Stops at the first corruption, because later keys cannot be trusted.
-    fn read(&self, seat: &ReplicaHandle, from: Vec<u8>) -> Option<Vec<u8>> {
-        let tables = seat.tables().filter(|_| !seat.has_halted())?;
-        let (hub, partition) = (seat.hub.0, seat.partition.0);
+    fn read(&self, replica_handle: &ReplicaHandle, from: Vec<u8>) -> Option<Vec<u8>> {
+        let tables = replica_handle.tables().filter(|_| !replica_handle.has_halted())?;
+        let (hub, partition) = (replica_handle.hub.0, replica_handle.partition.0);
         match scrub(&tables, from) {
             Found::More(next) => return Some(next),
-            Found::Whole => seat.scrubbed(false),
+            Found::Whole => replica_handle.scrubbed(false),
             Found::Unread(error) => {
                 tracing::warn!(code = error.code(), hub, partition, %error, "scrub postponed to the next pass");
             }
             Found::Rot(error) => {
                 let code = codes::ROWS_ROTTED.id;
                 tracing::warn!(code, hub, partition, %error, "background scrub found corrupt rows");
-                seat.scrubbed(true);
+                replica_handle.scrubbed(true);
                 self.count();
             }
         }
@@ -97,7 +97,8 @@ impl Scrubber {
 
     /// Updates the gauge of corrupt replicas. Call it periodically: replicas are removed without notice.
     pub(in crate::node) fn count(&self) {
-        let rotted = self.seats.all().iter().filter(|(seat, _)| seat.has_rot()).count();
+        let rotted =
+            self.registry.all().iter().filter(|(replica_handle, _)| replica_handle.has_rot()).count();
         self.metrics.rotted.set(i64::try_from(rotted).unwrap_or(i64::MAX));
     }
 }
@@ -142,8 +143,8 @@ mod tests {
     use crate::transport::links::Links;
 
     /// Registers a replica with one row, no cached pages, and an unreadable byte range in its file.
-    fn seated(
-        seats: &ReplicaRegistry,
+    fn register_replica(
+        registry: &ReplicaRegistry,
         partition: u32,
         bad: std::ops::Range<u64>,
     ) -> (Arc<ReplicaHandle>, Arc<Tables>) {
@@ -155,17 +156,17 @@ mod tests {
         assert!(disk.fail_reads(path, bad));
         let key = GroupKey { partition: (1 << 32) + u64::from(partition), lineage: 1, replica: 1 };
         let (place, disk): (_, Arc<dyn platform::Disk>) = ((HubId(1), PartitionId(partition)), disk);
-        let seat =
+        let replica_handle =
             Arc::new(ReplicaHandle::new(place, key, (path.to_owned(), options), (disk, Links::none())));
-        seat.holds(&tables);
-        seats.put(Arc::clone(&seat), Address::new(RunnerHandle::default(), 1));
-        (seat, tables)
+        replica_handle.holds(&tables);
+        registry.put(Arc::clone(&replica_handle), Address::new(RunnerHandle::default(), 1));
+        (replica_handle, tables)
     }
 
     /// The first step of a node that is started at this time.
-    fn first_step(seats: &ReplicaRegistry, wall: Duration) {
+    fn first_step(registry: &ReplicaRegistry, wall: Duration) {
         let (clock, interval) = (SimClock::new(wall), Duration::from_secs(1));
-        let mut scrubber = Scrubber::new(seats.clone(), LogMetrics::default(), interval, Duration::ZERO);
+        let mut scrubber = Scrubber::new(registry.clone(), LogMetrics::default(), interval, Duration::ZERO);
         clock.advance(interval);
         scrubber.step(&clock);
     }
@@ -173,19 +174,19 @@ mod tests {
     #[test]
     fn bad_sector_counts_as_corruption_but_an_unreadable_disk_does_not() {
         for (first_bad, has_rot) in [(1, true), (0, false)] {
-            let seats = ReplicaRegistry::default();
-            let (seat, _tables) = seated(&seats, 0, first_bad..u64::MAX);
-            first_step(&seats, Duration::ZERO);
-            assert_eq!(seat.has_rot(), has_rot, "from byte {first_bad} on");
+            let registry = ReplicaRegistry::default();
+            let (replica_handle, _tables) = register_replica(&registry, 0, first_bad..u64::MAX);
+            first_step(&registry, Duration::ZERO);
+            assert_eq!(replica_handle.has_rot(), has_rot, "from byte {first_bad} on");
         }
     }
 
     #[test]
     fn passes_that_restarts_cut_short_do_not_all_read_the_same_replica() {
-        let seats = ReplicaRegistry::default();
-        let both = [0, 1].map(|partition| seated(&seats, partition, 1..u64::MAX));
-        first_step(&seats, Duration::ZERO);
-        first_step(&seats, Duration::from_micros(1));
-        assert!(both.iter().all(|(seat, _)| seat.has_rot()));
+        let registry = ReplicaRegistry::default();
+        let both = [0, 1].map(|partition| register_replica(&registry, partition, 1..u64::MAX));
+        first_step(&registry, Duration::ZERO);
+        first_step(&registry, Duration::from_micros(1));
+        assert!(both.iter().all(|(replica_handle, _)| replica_handle.has_rot()));
     }
 }

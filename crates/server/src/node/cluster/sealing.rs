@@ -108,7 +108,7 @@ impl Node {
 
     /// This node's replica of a lineage before `next`, in whatever state.
     fn replica_before(&self, group: Group, next: Lineage) -> Option<GroupKey> {
-        let open = self.seats.get(group.0, group.1).map(|(replica, _)| replica.key);
+        let open = self.registry.get(group.0, group.1).map(|(replica, _)| replica.key);
         let unopened = self.hearing.unopened().into_iter().map(|(key, _)| key);
         let all = self.hearing.ended.key_of(group).into_iter().chain(open).chain(unopened);
         all.chain(self.recovered_of(|it| it == group))
@@ -123,7 +123,7 @@ impl Node {
             let _opening = self.hearing.leasing.lock_opening();
             self.replica_before(group, next).inspect(|key| ended.insert(*key))
         })?;
-        if let Some((replica, address)) = self.seats.find(key) {
+        if let Some((replica, address)) = self.registry.find(key) {
             let tables = replica.tables();
             // Recorded before the wait, in case the caller is cancelled.
             ended.lock().entry(group).and_modify(|it| it.tables.clone_from(&tables));

@@ -20,9 +20,9 @@ impl Node {
         let connected = self.hearing.connected();
         self.say_leaving(&connected);
         let mut leaving = Vec::new();
-        for (seat, address) in self.seats.all() {
-            let route = self.gateway().route((seat.hub, seat.partition));
-            let to: Vec<u64> = connected.iter().filter_map(|node| seat.replica_on(*node)).collect();
+        for (replica_handle, address) in self.registry.all() {
+            let route = self.gateway().route((replica_handle.hub, replica_handle.partition));
+            let to: Vec<u64> = connected.iter().filter_map(|node| replica_handle.replica_on(*node)).collect();
             if route.at_home(|_| ()).is_some() && !to.is_empty() {
                 address.send(Event::HandOver { to });
                 leaving.push(route);

@@ -43,15 +43,15 @@ const REST: Duration = Duration::from_secs(1);
 
 /// Handles a failure to read a snapshot. If the tables are corrupt, another voter takes over and sends it, and this
 /// replica is replaced afterwards. It does not halt: its vote may be needed, and no corrupt row is used.
-fn make_way(seats: &ReplicaRegistry, seat: &ReplicaHandle, members: &Membership, why: &Halt) {
+fn make_way(registry: &ReplicaRegistry, replica_handle: &ReplicaHandle, members: &Membership, why: &Halt) {
     let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
     tracing::error!(code, error = %why, "cannot read a snapshot for another replica");
     if !why.is_damage() {
         return;
     }
-    seat.damaged();
-    let others = members.voters.iter().map(|voter| voter.0).filter(|it| *it != seat.key.replica);
-    if let Some((_, address)) = seats.get(seat.hub, seat.partition) {
+    replica_handle.damaged();
+    let others = members.voters.iter().map(|voter| voter.0).filter(|it| *it != replica_handle.key.replica);
+    if let Some((_, address)) = registry.get(replica_handle.hub, replica_handle.partition) {
         address.send(Event::HandOver { to: others.collect() });
     }
 }
@@ -73,7 +73,7 @@ struct Sending {
 struct Receiving {
     from: NodeId,
     copy: u64,
-    seat: Arc<ReplicaHandle>,
+    replica_handle: Arc<ReplicaHandle>,
     address: Address,
     file: SnapshotWriter,
     applied: Applied,
@@ -86,7 +86,7 @@ struct Receiving {
 #[derive(Debug)]
 struct Resting {
     until: Duration,
-    seat: Arc<ReplicaHandle>,
+    replica_handle: Arc<ReplicaHandle>,
     to: u64,
     /// Its node, if it is only waiting for a large transfer to that node to end.
     behind: Option<NodeId>,
@@ -96,7 +96,7 @@ struct Resting {
 #[derive(Debug)]
 pub(crate) struct SnapshotTransfers {
     mailbox: Mailbox<SnapshotJob>,
-    seats: ReplicaRegistry,
+    registry: ReplicaRegistry,
     room: SpaceShortages,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
@@ -111,13 +111,13 @@ pub(crate) struct SnapshotTransfers {
 impl SnapshotTransfers {
     pub(crate) fn new(
         mailbox: Mailbox<SnapshotJob>,
-        seats: ReplicaRegistry,
+        registry: ReplicaRegistry,
         room: SpaceShortages,
         clock: Arc<dyn Clock>,
         received: Counter,
     ) -> Self {
         let (sending, receiving, resting) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        Self { mailbox, seats, room, clock, sending, resting, receiving, copies: 0, received }
+        Self { mailbox, registry, room, clock, sending, resting, receiving, copies: 0, received }
     }
 
     /// Runs until told to stop.
@@ -129,9 +129,9 @@ impl SnapshotTransfers {
             for job in jobs.drain(..) {
                 match job {
                     SnapshotJob::Send(send) => self.begin(*send),
-                    SnapshotJob::Failed { seat, to, members, why } => {
-                        make_way(&self.seats, &seat, &members, &why);
-                        self.rest(seat, to, None);
+                    SnapshotJob::Failed { replica_handle, to, members, why } => {
+                        make_way(&self.registry, &replica_handle, &members, &why);
+                        self.rest(replica_handle, to, None);
                     }
                     SnapshotJob::Taken { from, taken } => self.taken(from, &taken),
                     SnapshotJob::Part { from, part } => self.part(from, part),
@@ -144,11 +144,13 @@ impl SnapshotTransfers {
     }
 
     fn begin(&mut self, send: OutgoingSnapshot) {
-        let Some(node) = send.seat.node_of(send.to) else { return send.seat.end_carrying(send.to) };
+        let Some(node) = send.replica_handle.node_of(send.to) else {
+            return send.replica_handle.end_carrying(send.to);
+        };
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
         if send.is_long() && long.count() >= LONG_COPIES_MAX {
             // The leader will request a newer snapshot.
-            return self.rest(send.seat, send.to, Some(node));
+            return self.rest(send.replica_handle, send.to, Some(node));
         }
         self.copies += 1;
         let (copy, heard) = (self.copies, self.clock.monotonic());
@@ -171,7 +173,12 @@ impl SnapshotTransfers {
                     sending.ahead.push_back(part);
                 }
                 Err(error) => {
-                    make_way(&self.seats, &sending.send.seat, &sending.send.members, &Halt::Tables(error));
+                    make_way(
+                        &self.registry,
+                        &sending.send.replica_handle,
+                        &sending.send.members,
+                        &Halt::Tables(error),
+                    );
                     return self.end(copy);
                 }
             }
@@ -186,10 +193,10 @@ impl SnapshotTransfers {
         sending.heard = heard;
         // Log only once the first part is accepted: a replica that refuses is offered a snapshot every second.
         if !taken.refused && sending.ahead.front().is_some_and(|part| part.begin.is_some()) {
-            let OutgoingSnapshot { seat, to, rows, .. } = &sending.send;
+            let OutgoingSnapshot { replica_handle, to, rows, .. } = &sending.send;
             tracing::info!(
-                hub = seat.hub.0,
-                partition = seat.partition.0,
+                hub = replica_handle.hub.0,
+                partition = replica_handle.partition.0,
                 replica = to,
                 node = from.0,
                 rows = rows.totals().rows,
@@ -210,40 +217,40 @@ impl SnapshotTransfers {
         let Some(Sending { node, send, .. }) = self.sending.remove(&copy) else { return };
         // The link is not left idle for the rest of a pause.
         if let Some(next) = self.resting.iter().position(|resting| resting.behind == Some(node)) {
-            let Resting { seat, to, .. } = self.resting.remove(next);
-            seat.end_carrying(to);
+            let Resting { replica_handle, to, .. } = self.resting.remove(next);
+            replica_handle.end_carrying(to);
         }
-        self.rest(send.seat, send.to, None);
+        self.rest(send.replica_handle, send.to, None);
     }
 
-    fn rest(&mut self, seat: Arc<ReplicaHandle>, to: u64, behind: Option<NodeId>) {
-        self.resting.push(Resting { until: self.clock.monotonic() + REST, seat, to, behind });
+    fn rest(&mut self, replica_handle: Arc<ReplicaHandle>, to: u64, behind: Option<NodeId>) {
+        self.resting.push(Resting { until: self.clock.monotonic() + REST, replica_handle, to, behind });
     }
 
     fn part(&mut self, from: NodeId, part: frame::Rows) {
         let place = (HubId(part.hub), PartitionId(part.partition));
         let (copy, number) = (part.copy, part.part);
         let answer = |refused| Kind::RowsTaken(RowsTaken { copy, part: number, refused, lost_below: 0 });
-        let Some((seat, address)) = self.seats.get(place.0, place.1) else { return };
-        if seat.key.lineage != part.lineage || seat.key.replica != part.to {
+        let Some((replica_handle, address)) = self.registry.get(place.0, place.1) else { return };
+        if replica_handle.key.lineage != part.lineage || replica_handle.key.replica != part.to {
             return;
         }
         if let Some(lost_below) = part.asks_after {
             let known = self.receiving.get(&place).filter(|it| it.from == from && it.copy == copy);
             let last = known.and_then(|receiving| receiving.next.checked_sub(1));
             let taken = RowsTaken { copy, part: last.unwrap_or(0), refused: last.is_none(), lost_below };
-            let _lost = seat.links.send(from, Lane::Urgent, Kind::RowsTaken(taken));
+            let _lost = replica_handle.links.send(from, Lane::Urgent, Kind::RowsTaken(taken));
             return;
         }
         if let Some(begin) = &part.begin {
             self.drop_received(place);
-            match Receiving::begin(from, copy, (&seat, address), begin, &self.room) {
+            match Receiving::begin(from, copy, (&replica_handle, address), begin, &self.room) {
                 Some(mut receiving) => {
                     receiving.heard = self.clock.monotonic();
                     self.receiving.insert(place, receiving);
                 }
                 None => {
-                    let _lost = seat.links.send(from, Lane::Urgent, answer(true));
+                    let _lost = replica_handle.links.send(from, Lane::Urgent, answer(true));
                     return;
                 }
             }
@@ -253,8 +260,8 @@ impl SnapshotTransfers {
         if receiving.from != from || receiving.copy != copy || receiving.next != number {
             return;
         }
-        if seat.is_forked() {
-            let _lost = seat.links.send(from, Lane::Urgent, answer(true));
+        if replica_handle.is_forked() {
+            let _lost = replica_handle.links.send(from, Lane::Urgent, answer(true));
             return self.drop_received(place);
         }
         receiving.heard = heard;
@@ -267,36 +274,36 @@ impl SnapshotTransfers {
         if let Err(error) = &put {
             tracing::warn!(code = error.code(), %error, "cannot write an incoming snapshot");
             self.drop_received(place);
-            self.room.failed(&seat, error);
+            self.room.failed(&replica_handle, error);
         } else if let Some(end) = part.end {
             self.whole(place, &end);
         }
         // If this is lost, the leader requests another snapshot when needed.
-        let _lost = seat.links.send(from, Lane::Urgent, answer(put.is_err()));
+        let _lost = replica_handle.links.send(from, Lane::Urgent, answer(put.is_err()));
     }
 
     /// Hands a complete snapshot to the replica, which decides whether to install it.
     fn whole(&mut self, place: (HubId, PartitionId), end: &SnapshotEnd) {
         let Some(receiving) = self.receiving.remove(&place) else { return };
-        let Receiving { seat, address, file, applied, members, .. } = receiving;
+        let Receiving { replica_handle, address, file, applied, members, .. } = receiving;
         let index = applied.index;
         match file.finish(applied, Totals { rows: end.rows, digest: end.digest }) {
             Ok(tables) => {
                 tracing::info!(hub = place.0.0, partition = place.1.0, index, "received a snapshot");
-                self.room.fitted(&seat);
+                self.room.fitted(&replica_handle);
                 address.send(Event::Brought { tables: Arc::new(tables), members });
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "incoming snapshot is incomplete");
-                seat.discard_brought();
-                self.room.failed(&seat, &error);
+                replica_handle.discard_brought();
+                self.room.failed(&replica_handle, &error);
             }
         }
     }
 
     fn drop_received(&mut self, place: (HubId, PartitionId)) {
         if let Some(receiving) = self.receiving.remove(&place) {
-            receiving.seat.discard_brought();
+            receiving.replica_handle.discard_brought();
         }
     }
 
@@ -313,10 +320,10 @@ impl SnapshotTransfers {
 
     fn give_up(&mut self) {
         let now = self.clock.monotonic();
-        self.resting.retain(|Resting { until, seat, to, .. }| {
+        self.resting.retain(|Resting { until, replica_handle, to, .. }| {
             let rests = now < *until;
             if !rests {
-                seat.end_carrying(*to);
+                replica_handle.end_carrying(*to);
             }
             rests
         });
@@ -352,12 +359,13 @@ impl OutgoingSnapshot {
 impl Sending {
     /// `false` if there is no session or its queue is full. The next probe detects the loss.
     fn post(&self, part: frame::Rows) -> bool {
-        self.send.seat.links.send(self.node, Lane::Bulk, Kind::Rows(part))
+        self.send.replica_handle.links.send(self.node, Lane::Bulk, Kind::Rows(part))
     }
 
     fn empty(&self, copy: u64, part: u32) -> frame::Rows {
-        let OutgoingSnapshot { seat, to, .. } = &self.send;
-        let (hub, partition, lineage) = (seat.hub.0, seat.partition.0, seat.key.lineage);
+        let OutgoingSnapshot { replica_handle, to, .. } = &self.send;
+        let (hub, partition, lineage) =
+            (replica_handle.hub.0, replica_handle.partition.0, replica_handle.key.lineage);
         frame::Rows { copy, hub, partition, lineage, to: *to, part, ..frame::Rows::default() }
     }
 
@@ -383,7 +391,7 @@ impl Receiving {
     fn begin(
         from: NodeId,
         copy: u64,
-        (seat, address): (&Arc<ReplicaHandle>, Address),
+        (replica_handle, address): (&Arc<ReplicaHandle>, Address),
         begin: &SnapshotBegin,
         room: &SpaceShortages,
     ) -> Option<Self> {
@@ -391,18 +399,22 @@ impl Receiving {
         let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
         // This thread never waits for a runner. The replica handle shows the result a few parts later.
         drop(address.compare(applied.clone()));
-        if !room.admits(seat, begin.bytes) || !seat.begin_bringing() {
+        if !room.admits(replica_handle, begin.bytes) || !replica_handle.begin_bringing() {
             return None;
         }
-        match SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, seat.options.clone()) {
+        match SnapshotWriter::begin(
+            Arc::clone(&replica_handle.disk),
+            &replica_handle.path,
+            replica_handle.options.clone(),
+        ) {
             Ok(file) => {
-                let (seat, heard) = (Arc::clone(seat), Duration::ZERO);
-                Some(Self { from, copy, seat, address, file, applied, members, next: 0, heard })
+                let (replica_handle, heard) = (Arc::clone(replica_handle), Duration::ZERO);
+                Some(Self { from, copy, replica_handle, address, file, applied, members, next: 0, heard })
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "cannot start receiving a snapshot");
-                seat.discard_brought();
-                room.failed(seat, &error);
+                replica_handle.discard_brought();
+                room.failed(replica_handle, &error);
                 None
             }
         }

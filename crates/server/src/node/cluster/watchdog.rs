@@ -73,7 +73,7 @@ impl Node {
         if is_stalled || was_stalled {
             // Repeat a stall at every check, for newly opened replicas. Its end is sent once.
             let send = if is_stalled { Address::send_unless_flooded } else { Address::send };
-            self.seats.all().iter().for_each(|(_, address)| send(address, Event::Stalled(is_stalled)));
+            self.registry.all().iter().for_each(|(_, address)| send(address, Event::Stalled(is_stalled)));
             self.tell_heard();
         }
         // Log last, because the log may be on the same disk.

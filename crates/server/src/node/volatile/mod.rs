@@ -161,7 +161,7 @@ impl Node {
 
     /// Fails if this many more volatile replicas would leave too little memory for data.
     pub(super) fn has_memory_for(&self, new: usize) -> Result<(), HubError> {
-        let open = self.seats.all().iter().filter(|(replica, _)| self.volatile.holds(replica.hub)).count();
+        let open = self.registry.all().iter().filter(|(replica, _)| self.volatile.holds(replica.hub)).count();
         let (held, most) = ((open + new) as u64, self.volatile.admitted_bytes / REPLICA_BYTES_MIN);
         if held > most { Err(HubError::VolatileMemory(held, most)) } else { Ok(()) }
     }

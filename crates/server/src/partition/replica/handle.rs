@@ -230,7 +230,7 @@ mod tests {
 
     use super::*;
 
-    fn seat() -> ReplicaHandle {
+    fn replica_handle() -> ReplicaHandle {
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let (disk, links): (Arc<dyn Disk>, _) = (Arc::new(SimDisk::new(1)), Links::none());
         ReplicaHandle::new(
@@ -243,22 +243,28 @@ mod tests {
 
     #[test]
     fn an_aborted_snapshot_leaves_no_file_and_a_halted_replica_accepts_none() {
-        let seat = seat();
-        assert!(seat.begin_bringing());
+        let replica_handle = replica_handle();
+        assert!(replica_handle.begin_bringing());
         drop(
-            snapshot::SnapshotWriter::begin(Arc::clone(&seat.disk), &seat.path, Default::default())
-                .expect("room"),
+            snapshot::SnapshotWriter::begin(
+                Arc::clone(&replica_handle.disk),
+                &replica_handle.path,
+                Default::default(),
+            )
+            .expect("room"),
         );
-        seat.discard_brought();
-        assert_eq!(seat.disk.list("/data".as_ref()).expect("a directory").len(), 0);
-        seat.halted();
-        assert!(!seat.begin_bringing());
+        replica_handle.discard_brought();
+        assert_eq!(replica_handle.disk.list("/data".as_ref()).expect("a directory").len(), 0);
+        replica_handle.halted();
+        assert!(!replica_handle.begin_bringing());
     }
 
     #[test]
     fn a_rebuilt_replica_supersedes_the_old_one_on_its_node() {
-        let seat = seat();
-        [(5, 2), (6, 3), (7, 2)].into_iter().for_each(|(replica, node)| seat.learn(replica, NodeId(node)));
-        assert_eq!([2, 3, 4].map(|node| seat.replica_on(NodeId(node))), [Some(7), Some(6), None]);
+        let replica_handle = replica_handle();
+        [(5, 2), (6, 3), (7, 2)]
+            .into_iter()
+            .for_each(|(replica, node)| replica_handle.learn(replica, NodeId(node)));
+        assert_eq!([2, 3, 4].map(|node| replica_handle.replica_on(NodeId(node))), [Some(7), Some(6), None]);
     }
 }

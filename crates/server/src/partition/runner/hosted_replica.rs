@@ -78,7 +78,7 @@ impl HostedReplica {
         if let Event::Brought { .. } = event {
             self.rows = Rows::Brought;
         } else if let Event::Wanted(wanted) = &event {
-            self.outside.seat.has_heard(wanted);
+            self.outside.replica_handle.has_heard(wanted);
         }
         self.partition.step(event, now, &mut self.outputs);
     }
@@ -91,7 +91,7 @@ impl HostedReplica {
         let deadline = partition.take_deadline(outputs);
         outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
-        outside.seat.set_forked(partition.is_forked());
+        outside.replica_handle.set_forked(partition.is_forked());
         outside.publish_signals(partition);
         if self.rows == Rows::Brought {
             outside.replace(partition, outputs.replaced.take());
@@ -163,7 +163,7 @@ fn say(outside: &EffectExecutor, outputs: &mut Outputs) {
     let messages = u64::try_from(outputs.messages.len()).unwrap_or(u64::MAX);
     outside.metrics.partitions.replica_messages.inc_by(messages);
     for (to, bytes) in outputs.messages.drain(..) {
-        outside.seat.send(to, bytes);
+        outside.replica_handle.send(to, bytes);
     }
 }
 

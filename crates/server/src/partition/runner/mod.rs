@@ -174,7 +174,7 @@ impl Runner {
         let (at, mut ticked) = (self.clock.monotonic(), Vec::new());
         for (slot, resident) in &mut self.residents {
             if resident.waits.pace == pace {
-                panics::attribute_to(&resident.outside.seat);
+                panics::attribute_to(&resident.outside.replica_handle);
                 resident.partition.step(Event::Ticked(at), now, &mut resident.outputs);
                 ticked.push(*slot);
             }
@@ -186,7 +186,7 @@ impl Runner {
     fn time_is_set(&mut self, now: Timestamp) -> Vec<u64> {
         (self.wake_at, self.tick_at, self.slow_tick_at) = (None, None, None);
         for resident in self.residents.values_mut() {
-            panics::attribute_to(&resident.outside.seat);
+            panics::attribute_to(&resident.outside.replica_handle);
             resident.partition.step(Event::TimeSet, now, &mut resident.outputs);
         }
         self.residents.keys().copied().collect()
@@ -284,6 +284,6 @@ fn enter_or_refuse<T>(
 /// Looks up a replica, and attributes panics on this thread to it.
 fn enter(residents: &mut BTreeMap<u64, Box<HostedReplica>>, slot: u64) -> Option<&mut HostedReplica> {
     let resident = residents.get_mut(&slot)?;
-    panics::attribute_to(&resident.outside.seat);
+    panics::attribute_to(&resident.outside.replica_handle);
     Some(resident)
 }

@@ -38,21 +38,21 @@ fn a_leader_too_corrupt_to_start_a_snapshot_transfers_leadership() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));
-    let (tray, seats) = (RunnerHandle::default(), ReplicaRegistry::default());
+    let (tray, registry) = (RunnerHandle::default(), ReplicaRegistry::default());
     let outside = outside(&tray);
-    seats.put(Arc::clone(&outside.seat), outside.address.clone());
+    registry.put(Arc::clone(&outside.replica_handle), outside.address.clone());
     outside.carry(&mut solo.partition, [2].into_iter());
     outside.copies.send(SnapshotJob::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
     SnapshotTransfers::new(
         outside.copies.clone(),
-        seats,
+        registry,
         SpaceShortages::default(),
         Arc::new(clock),
         received,
     )
     .run();
-    assert!(outside.seat.is_damaged(), "it can be replaced");
+    assert!(outside.replica_handle.is_damaged(), "it can be replaced");
     let mut heard = Vec::new();
     tray.mail().receive(&mut heard, || None);
     assert!(matches!(heard[..], [Delivery::Event { event: Event::HandOver { .. }, .. }]), "{heard:?}");

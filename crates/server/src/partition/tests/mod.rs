@@ -408,7 +408,7 @@ fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
     assert!(outputs.perform.contains(&Perform::LeadingEnded));
     assert_eq!(outputs.settled.len(), 2, "{:?}", outputs.settled);
     outside.halted(&why);
-    assert!(outside.seat.is_damaged(), "it can be replaced");
+    assert!(outside.replica_handle.is_damaged(), "it can be replaced");
     assert_eq!(outside.metrics.partitions.halted.get(), 1);
 }
 
@@ -420,7 +420,7 @@ fn outside(tray: &RunnerHandle) -> EffectExecutor {
     EffectExecutor {
         disk_short: Default::default(),
         partition: PartitionId(0),
-        seat: Arc::new(ReplicaHandle::new(
+        replica_handle: Arc::new(ReplicaHandle::new(
             place,
             KEY,
             (TABLES.into(), Default::default()),

@@ -161,8 +161,8 @@ impl Node {
     fn tell_owners(&self, leases: &[Lease]) {
         let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
         let _gathering = BatchGuard::begin();
-        for (seat, address) in self.seats.all() {
-            if let Some(lease) = leases.get(&seat.hub) {
+        for (replica_handle, address) in self.registry.all() {
+            if let Some(lease) = leases.get(&replica_handle.hub) {
                 address.send(Event::OwnedBy(Owner::from(*lease)));
             }
         }

@@ -46,8 +46,11 @@ impl Member {
             let mut often = tokio::time::interval(Duration::from_millis(100));
             while self.node.leader_of((CATALOG, PartitionId(0))) != Some(self.id) {
                 for other in others {
-                    let (seat, address) = other.node.seats.get(CATALOG, PartitionId(0)).expect("a replica");
-                    address.send(Event::HandOver { to: seat.replica_on(self.id).into_iter().collect() });
+                    let (replica_handle, address) =
+                        other.node.registry.get(CATALOG, PartitionId(0)).expect("a replica");
+                    address.send(Event::HandOver {
+                        to: replica_handle.replica_on(self.id).into_iter().collect(),
+                    });
                 }
                 often.tick().await;
             }

@@ -87,7 +87,14 @@ async fn replaced_node_keeps_entries_that_the_others_lost_until_an_operator_disc
     orders(&first, 8..40).await;
     first.has_caught_up(third.id).await;
     let keys = |member: &Member| -> BTreeSet<_> {
-        member.node.seats.all().iter().filter(|(seat, _)| seat.hub.0 > 0).map(|(seat, _)| seat.key).collect()
+        member
+            .node
+            .registry
+            .all()
+            .iter()
+            .filter(|(replica_handle, _)| replica_handle.hub.0 > 0)
+            .map(|(replica_handle, _)| replica_handle.key)
+            .collect()
     };
     let had = keys(&third);
     let (newer, ..) = tokio::join!(third.end(&net), first.end(&net), second.end(&net));
@@ -96,7 +103,14 @@ async fn replaced_node_keeps_entries_that_the_others_lost_until_an_operator_disc
     first.sees_replaced(NodeId(3)).await;
 
     let third = start(&net, 3, newer).await;
-    let is_forked = |it| third.node.seats.all().iter().any(|(seat, _)| seat.key == it && seat.is_forked());
+    let is_forked = |it| {
+        third
+            .node
+            .registry
+            .all()
+            .iter()
+            .any(|(replica_handle, _)| replica_handle.key == it && replica_handle.is_forked())
+    };
     until(async || had.iter().copied().all(is_forked)).await;
     until(async || third.node.metrics().partitions.disputed.get() >= 2).await;
     orders(&third, 40..48).await;
@@ -231,7 +245,7 @@ async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
     let ([first, second, third], _) = leader_balance::three(net).await;
     first.has_caught_up(third.id).await;
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
-    let aside = third.node.seats.get(hub, partition).unwrap().0.path.with_extension("damaged");
+    let aside = third.node.registry.get(hub, partition).unwrap().0.path.with_extension("damaged");
     third.disk.fail_removals(u64::MAX);
     let version = first.node.known().borrow().placement(hub, partition).expect("it is placed").version;
     let rebuild = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1, 2] };

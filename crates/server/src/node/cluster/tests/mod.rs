@@ -159,7 +159,7 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     tokio::time::timeout(PATIENCE, access.follow(&third.node, knows_ann)).await.expect("it remembers");
     assert!(known.borrow().is_kept);
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
-    assert!((0..2).all(|partition| third.node.seats.get(hub.id(), PartitionId(partition)).is_some()));
+    assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
     // A second node restores the quorum of both the hub and the catalog.
     let first = start(&net, 1, disk).await;
@@ -203,7 +203,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
     others[0].has_voters(3).await;
     let left = async {
         let mut known = first.node.known();
-        while !first.node.seats.all().is_empty() {
+        while !first.node.registry.all().is_empty() {
             known.changed().await.expect("the node is there");
         }
     };
@@ -253,7 +253,7 @@ async fn replica_that_failed_to_open_is_not_recreated() {
     }
     assert_eq!(metrics.partitions.halted.get(), 2, "it is not tried again");
     assert!(
-        node.node.seats.all().iter().all(|(seat, _)| seat.hub != hub.id()),
+        node.node.registry.all().iter().all(|(replica_handle, _)| replica_handle.hub != hub.id()),
         "nothing was made in its place"
     );
     drop(hub);
@@ -294,7 +294,7 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     let mut look = Box::pin(async move { Driver::new(&node, None).round().await });
     let half_way = std::future::poll_fn(|context| {
         assert!(look.as_mut().poll(context).is_pending(), "it pauses");
-        first.node.seats.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
+        first.node.registry.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
     });
     tokio::time::timeout(PATIENCE, half_way).await.expect("the replica is opened");
     let goes_on = async {
@@ -344,8 +344,8 @@ async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
         let opened = async {
             let mut known = other.node.known();
             while other.node.open_hub_named("orders").is_none_or(|hub| hub.id() != new.id())
-                || other.node.seats.all().iter().any(|(seat, _)| seat.hub == old.id())
-                || other.node.seats.get(new.id(), PartitionId(1)).is_none()
+                || other.node.registry.all().iter().any(|(replica_handle, _)| replica_handle.hub == old.id())
+                || other.node.registry.get(new.id(), PartitionId(1)).is_none()
             {
                 known.changed().await.expect("the node is there");
             }

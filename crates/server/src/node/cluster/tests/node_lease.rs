@@ -61,7 +61,7 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     first.fence(&lineages, &unknown, &unknown).await.expect("it is attested");
     assert!(!first.hearing.is_broken(group.0, group.1), "the new lineage may open");
     drop(first);
-    let closed = |member: &Member| member.node.seats.get(group.0, group.1).is_none();
+    let closed = |member: &Member| member.node.registry.get(group.0, group.1).is_none();
     for member in &members {
         // A delayed node has no lease, and gets none until it has closed its replica.
         assert!(!member.node.serves() || closed(member), "nobody serves by the old history");

@@ -16,7 +16,7 @@ use crate::node::opening::{CATALOG, place_of};
 use crate::partition::messages::Event;
 
 fn keys(member: &Member) -> BTreeSet<GroupKey> {
-    member.node.seats.all().iter().map(|(seat, _)| seat.key).collect()
+    member.node.registry.all().iter().map(|(replica_handle, _)| replica_handle.key).collect()
 }
 
 impl Member {
@@ -72,7 +72,7 @@ async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
 
     // Repeat with corruption found at run time.
     let before = keys(&second);
-    let (_, address) = second.node.seats.get(hub.id(), PartitionId(1)).expect("a replica");
+    let (_, address) = second.node.registry.get(hub.id(), PartitionId(1)).expect("a replica");
     address.send(Event::Damaged { why: "a test says so".to_owned() });
     second.has_others_than(&before).await;
     first.has_voters(3).await;
@@ -120,7 +120,7 @@ async fn replica_with_a_corrupt_destroy_record_does_not_block_its_successor() {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     let before = keys(&second);
-    let (old, address) = second.node.seats.get(CATALOG, PartitionId(0)).expect("a replica");
+    let (old, address) = second.node.registry.get(CATALOG, PartitionId(0)).expect("a replica");
     address.send(Event::Damaged { why: "a test says so".to_owned() });
     second.has_others_than(&before).await;
     first.has_voters(3).await;
@@ -496,7 +496,7 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     assert!(second.node.move_leader(group, first.id).await);
     assert_eq!(keys(&first), before, "nothing has read the row yet");
 
-    let (_, address) = second.node.seats.get(group.0, group.1).expect("a replica");
+    let (_, address) = second.node.registry.get(group.0, group.1).expect("a replica");
     address.send(Event::Damaged { why: "a test says so".to_owned() });
     first.has_others_than(&before).await;
     second.has_voters(3).await;

@@ -54,7 +54,7 @@ async fn hub_is_not_confused_with_another_that_reused_its_id() {
     let other =
         first.node.create_hub("other", (1, Mode::Conservative), "ann").await.expect("it is made").id();
     let third = comes_back(&net, newer, &first).await;
-    assert!(third.node.seats.get(other, PartitionId(0)).is_none());
+    assert!(third.node.registry.get(other, PartitionId(0)).is_none());
     for name in ["later", "other"] {
         assert!(matches!(third.node.known_hub(name).await, Err(HubError::Unavailable(_))), "{name}");
     }
