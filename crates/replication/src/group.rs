@@ -233,8 +233,8 @@ impl Group {
 
     /// Whether the group is idle and needs only occasional ticks, at the same rate on all replicas. Check after each
     /// input.
-    pub fn dozes(&self) -> bool {
-        self.stopped.is_none() && self.driver.dozes()
+    pub fn is_in_idle_mode(&self) -> bool {
+        self.stopped.is_none() && self.driver.is_in_idle_mode()
     }
 
     /// The newest [`Output::number`] that was reported durable.

@@ -55,7 +55,7 @@ pub struct Config {
     /// Ticks between a leader's heartbeats; below `election_ticks`.
     pub heartbeat_ticks: u32,
     /// Ticks without a request before a leader lets its group go idle.
-    pub doze_ticks: u32,
+    pub idle_mode_ticks: u32,
     /// Whether there may be voters that this log does not list, as after a restore from an older copy. A sole voter
     /// then waits for a leader before it elects itself.
     pub may_have_company: bool,
@@ -68,13 +68,13 @@ pub struct Config {
 impl Config {
     /// The default settings for a group.
     pub fn new(group: GroupKey, voters: Vec<ReplicaId>) -> Self {
-        let (election_ticks, heartbeat_ticks, doze_ticks) = (10, 2, 30);
+        let (election_ticks, heartbeat_ticks, idle_mode_ticks) = (10, 2, 30);
         Self {
             group,
             voters,
             election_ticks,
             heartbeat_ticks,
-            doze_ticks,
+            idle_mode_ticks,
             may_have_company: false,
             seed: 0,
             limits: Limits::default(),

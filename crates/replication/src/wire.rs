@@ -83,7 +83,7 @@ pub(crate) struct Envelope {
     pub(crate) in_full: u64,
     /// From a leader: the group may go idle. From a follower: this replica is idle.
     #[prost(bool, tag = "22")]
-    pub(crate) dozes: bool,
+    pub(crate) is_in_idle_mode: bool,
     /// In a read: it can wait for a later heartbeat.
     #[prost(bool, tag = "23")]
     pub(crate) later: bool,
@@ -158,8 +158,8 @@ pub(crate) struct Extra {
     pub(crate) marked_durable: u64,
     /// See [`Envelope::in_full`].
     pub(crate) in_full: u64,
-    /// See [`Envelope::dozes`].
-    pub(crate) dozes: bool,
+    /// See [`Envelope::is_in_idle_mode`].
+    pub(crate) is_in_idle_mode: bool,
     /// See [`Envelope::full`].
     pub(crate) full: bool,
 }
@@ -187,7 +187,7 @@ pub(crate) fn encode(group: GroupKey, message: &Message, extra: Extra) -> Option
         recovering: extra.recovering,
         marked_durable: extra.marked_durable,
         in_full: extra.in_full,
-        dozes: extra.dozes,
+        is_in_idle_mode: extra.is_in_idle_mode,
         full: extra.full,
         ..Envelope::default()
     };
@@ -290,8 +290,8 @@ pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<H
         Kind::ReadReady => return Ok(Heard::ReadReady { read: envelope.read, index: envelope.index }),
         kind => kind.message_type().ok_or(Refusal::Kind(envelope.kind))?,
     };
-    let Envelope { all_matched, recovering, marked_durable, in_full, dozes, full, .. } = envelope;
-    let extra = Extra { all_matched, recovering, marked_durable, in_full, dozes, full };
+    let Envelope { all_matched, recovering, marked_durable, in_full, is_in_idle_mode, full, .. } = envelope;
+    let extra = Extra { all_matched, recovering, marked_durable, in_full, is_in_idle_mode, full };
     Ok(Heard::Consensus(Incoming { kind, message: message(envelope, message_type)?, extra }))
 }
 
@@ -362,7 +362,7 @@ mod tests {
             recovering: true,
             marked_durable: 2,
             in_full: 1,
-            dozes: true,
+            is_in_idle_mode: true,
             full: true,
         };
         let bytes = encode(group(2), &append(), extra).unwrap();

@@ -234,14 +234,14 @@ fn timer_is_due_in_a_hand_over(world: &mut World) -> Result<(), Violation> {
 /// LostLeaderIsMissed: an idle partition detects a lost leader as quickly as a busy one.
 fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
-    let dozes = |world: &World| {
+    let is_in_idle_mode = |world: &World| {
         let leader = world.leader(partition).and_then(|node| world.nodes.get(node));
         let core = leader.and_then(|node| Some(&node.process.as_ref()?.residents.get(&partition)?.core));
         core.is_some_and(|core| core.pace() == Pace::Slow)
     };
-    let has_dozed = world.run(world.now + 2_000 * MS, dozes)?;
+    let was_in_idle_mode = world.run(world.now + 2_000 * MS, is_in_idle_mode)?;
     let is_spare = has_a_spare_voter(world, partition);
-    let Some(lost) = world.leader(partition).filter(|_| has_dozed && is_spare) else { return Ok(()) };
+    let Some(lost) = world.leader(partition).filter(|_| was_in_idle_mode && is_spare) else { return Ok(()) };
     world.marks.reach("leader of an unused group lost");
     world.kill_for(lost, Restart::ProcessKilled, 2 * MISSED_WITHIN);
     let is_replaced = |world: &World| world.leader(partition).is_some();
@@ -395,7 +395,7 @@ fn payloads_are_named(world: &mut World) -> Result<(), Violation> {
 fn everything_is_told(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     loop {
-        let rested = world.run(until, World::couriers_rest)?;
+        let rested = world.run(until, World::senders_are_idle)?;
         require(rested, "EverythingIsTold", || "some courier has no end".to_owned())?;
         if !world.resend_letters() {
             return world.look_at_deliveries();

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use engine::catalog::placement::{
-    Absence, Absent, Cluster, FaultTolerance, Loads, Move, NodeLiveness, Plan, Requirements, next_moves,
-    outlook, place, weakened_by,
+    Absence, Absent, Cluster, FaultTolerance, Loads, Move, NodeLiveness, Plan, Requirements,
+    assess_tolerance, next_moves, place, weakened_by,
 };
 use engine::catalog::{self, Command, HubView, NodeView, PlaceReplicas, PlacementView, Reply, Survive};
 use engine::id::{HubId, NodeId};
@@ -84,7 +84,7 @@ pub(crate) fn run(machine: &mut Machine, words: &Line<'_>) -> String {
         "listen" => listen(&nodes, words),
         "outlook" => {
             let down = ids(&words.value("down")).into_iter().collect();
-            seen(&outlook(&nodes, &hubs, &placements, &down))
+            seen(&assess_tolerance(&nodes, &hubs, &placements, &down))
         }
         other => panic!("no verb {other:?}"),
     }
@@ -150,9 +150,9 @@ fn settle(machine: &mut Machine, absent: &Absent) -> String {
     panic!("moves without end");
 }
 
-fn seen(outlook: &FaultTolerance) -> String {
+fn seen(fault_tolerance: &FaultTolerance) -> String {
     let mut text = String::new();
-    for level in &outlook.levels {
+    for level in &fault_tolerance.levels {
         let fatal = level.domains.iter().filter(|loss| !loss.stops.is_empty());
         let fatal: Vec<&str> = fatal.map(|loss| loss.domain.as_str()).collect();
         let (count, pairs) = (level.domains.len(), level.pairs);
@@ -161,7 +161,7 @@ fn seen(outlook: &FaultTolerance) -> String {
         writeln!(text, "{}", if fatal.is_empty() { String::new() } else { format!(", not {fatal:?}") })
             .unwrap();
     }
-    for group in &outlook.groups {
+    for group in &fault_tolerance.groups {
         writeln!(text, "{}/{} stops after {}", group.hub, group.partition, group.losses).unwrap();
     }
     text

@@ -84,7 +84,10 @@ impl Authenticator {
         let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let came = UnixTime::since_unix_epoch(self.clock.wall());
-        Some((stream, Arc::new(ClientConnection { porter: self, address, chain, came, trust, newcomer })))
+        Some((
+            stream,
+            Arc::new(ClientConnection { authenticator: self, address, chain, came, trust, newcomer }),
+        ))
     }
 
     /// Returns when the credential expires or is revoked. Used to end long-lived calls.
@@ -102,7 +105,7 @@ impl Authenticator {
 /// The authentication state of one client connection.
 #[derive(Debug)]
 pub struct ClientConnection {
-    pub(crate) porter: Arc<Authenticator>,
+    pub(crate) authenticator: Arc<Authenticator>,
     pub(super) address: IpAddr,
     /// The client's certificate chain, leaf first; empty if it presented none.
     chain: Vec<CertificateDer<'static>>,
@@ -118,10 +121,10 @@ impl ClientConnection {
         let mut found = self.look(headers);
         if matches!(found, Err(AuthError::Unknown)) {
             // The credential may have just been created through another node.
-            self.porter.access.catch_up().await;
+            self.authenticator.access.catch_up().await;
             found = self.look(headers);
         }
-        if let (Err(AuthError::Oidc(why)), Some(provider)) = (&found, self.porter.access.oidc.get())
+        if let (Err(AuthError::Oidc(why)), Some(provider)) = (&found, self.authenticator.access.oidc.get())
             && why.needs_keys()
         {
             provider.refresh_keys().await;
@@ -134,7 +137,7 @@ impl ClientConnection {
             found,
             Err(AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_))
         ) {
-            let wait = self.porter.failures.note(self.address, self.porter.clock.monotonic());
+            let wait = self.authenticator.failures.note(self.address, self.authenticator.clock.monotonic());
             tokio::time::sleep(wait).await;
         }
         found
@@ -142,7 +145,7 @@ impl ClientConnection {
 
     /// Rechecks an already authenticated call, without waiting.
     pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
-        let Authenticator { access, .. } = &*self.porter;
+        let Authenticator { access, .. } = &*self.authenticator;
         match (headers.get(header::AUTHORIZATION), self.chain.first()) {
             (Some(said), _) => {
                 let said = said.to_str().map_err(|_| AuthError::Unknown)?;
@@ -150,13 +153,13 @@ impl ClientConnection {
                 if !scheme.eq_ignore_ascii_case("bearer") {
                     return Err(AuthError::Unknown);
                 }
-                access.by_token(token.trim(), self.porter.now())
+                access.by_token(token.trim(), self.authenticator.now())
             }
-            (None, Some(certificate)) => access.by_certificate(certificate, self.porter.now()),
+            (None, Some(certificate)) => access.by_certificate(certificate, self.authenticator.now()),
             // Dapr's SDKs can send a token only in this header.
             (None, None) => {
                 let token = headers.get("dapr-api-token").ok_or(AuthError::Missing)?;
-                access.by_token(token.to_str().map_err(|_| AuthError::Unknown)?, self.porter.now())
+                access.by_token(token.to_str().map_err(|_| AuthError::Unknown)?, self.authenticator.now())
             }
         }
     }
@@ -167,7 +170,7 @@ impl ClientConnection {
         let (connection, distrusted) = (pin!(connection), pin!(self.until_distrusted()));
         let mut connection = futures_util::future::select(connection, distrusted);
         let has_ended =
-            tokio::time::timeout(UNPROVED_STAY * self.porter.patience, &mut connection).await.is_ok();
+            tokio::time::timeout(UNPROVED_STAY * self.authenticator.patience, &mut connection).await.is_ok();
         if !has_ended && self.newcomer.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
             connection.await;
         }

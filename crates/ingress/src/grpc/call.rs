@@ -115,7 +115,9 @@ impl Call {
         let is_jwt = matches!(&principal, Principal::Known(known) if !known.oidc_grants.is_empty());
         async move {
             match (visitor, principal) {
-                (Some(visitor), Principal::Known(known)) => Box::pin(visitor.porter.until_over(&known)).await,
+                (Some(visitor), Principal::Known(known)) => {
+                    Box::pin(visitor.authenticator.until_over(&known)).await
+                }
                 _ => std::future::pending().await,
             }
             status::unproved(if is_jwt { AuthError::Expired } else { AuthError::Unknown })

@@ -72,9 +72,9 @@ async fn admit(
     match door {
         ListenerAuth::Open => connection(stream, service).await,
         // Boxed, so that open listeners do not pay for the size of this future.
-        ListenerAuth::Proof(porter) => {
+        ListenerAuth::Proof(authenticator) => {
             Box::pin(async move {
-                let Some((stream, visitor)) = porter.receive(stream).await else { return };
+                let Some((stream, visitor)) = authenticator.receive(stream).await else { return };
                 service.visitor = Some(Arc::clone(&visitor));
                 visitor.stay(connection(stream, service)).await;
             })

@@ -56,7 +56,7 @@ async fn serve(State(host): State<InProcessHost>, request: Request) -> Response 
 
 impl InProcessHost {
     fn oidc(&self) -> Result<&Provider, &'static str> {
-        let provider = self.connection.as_ref().and_then(|it| it.porter.access.oidc.get());
+        let provider = self.connection.as_ref().and_then(|it| it.authenticator.access.oidc.get());
         provider.ok_or("OIDC is not configured for this address")
     }
 }

@@ -265,22 +265,26 @@ impl Authenticators {
     }
 
     fn of(&self, listener: &Listener, protocol: Protocol) -> ListenerAuth {
-        let porters = self.guarded.iter().flatten();
-        let porter = porters.filter(|_| listener.is_guarded).find(|porter| porter.protocol == protocol);
-        porter.map_or(ListenerAuth::Open, |porter| ListenerAuth::Proof(Arc::clone(porter)))
+        let authenticators = self.guarded.iter().flatten();
+        let authenticator = authenticators
+            .filter(|_| listener.is_guarded)
+            .find(|authenticator| authenticator.protocol == protocol);
+        authenticator
+            .map_or(ListenerAuth::Open, |authenticator| ListenerAuth::Proof(Arc::clone(authenticator)))
     }
 
     /// Keeps certificates and credentials up to date, if any listener uses them.
     fn watch(self, node: &Arc<Node>, tasks: &mut JoinSet<()>, phase: &watch::Sender<Phase>) {
-        let Some([porter, _]) = self.guarded else { return };
-        let certificates = Arc::clone(&porter.certificates);
+        let Some([authenticator, _]) = self.guarded else { return };
+        let certificates = Arc::clone(&authenticator.certificates);
         let stopped = reached(phase.subscribe(), Phase::Stopped);
         let metrics = Arc::clone(node.metrics());
         tasks.spawn(repeat(RELOAD_EVERY, stopped, move || {
             certificates.reload();
             metrics.certificates.ends(Certificate::Clients, certificates.ends());
         }));
-        let (access, stopped) = (Arc::clone(&porter.access), reached(phase.subscribe(), Phase::Stopped));
+        let (access, stopped) =
+            (Arc::clone(&authenticator.access), reached(phase.subscribe(), Phase::Stopped));
         tasks.spawn(async move {
             let Some(provider) = access.oidc.get() else { return stopped.await };
             tokio::select! {
@@ -290,7 +294,7 @@ impl Authenticators {
             }
         });
         let (node, stopped) = (Arc::clone(node), reached(phase.subscribe(), Phase::Stopped));
-        tasks.spawn(async move { porter.access.follow(&node, stopped).await });
+        tasks.spawn(async move { authenticator.access.follow(&node, stopped).await });
     }
 }
 

@@ -135,13 +135,13 @@ impl Driver {
         let outgoing = |message: &Message| {
             let extra = match message.get_msg_type() {
                 MessageType::MsgAppend => reach,
-                MessageType::MsgHeartbeat => Extra { dozes: self.may_go_idle(), ..reach },
+                MessageType::MsgHeartbeat => Extra { is_in_idle_mode: self.may_go_idle(), ..reach },
                 MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
                     Extra { recovering, ..Extra::default() }
                 }
                 MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => Extra {
                     marked_durable: self.marked_durable,
-                    dozes: self.dozes(),
+                    is_in_idle_mode: self.is_in_idle_mode(),
                     full: self.is_full(),
                     ..Extra::default()
                 },

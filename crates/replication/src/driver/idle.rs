@@ -6,7 +6,7 @@
 //! either:   idle  --(any other activity)--> awake
 //! ```
 //!
-//! The caller slows the ticks (see [`crate::Group::dozes`]). Idle mode affects only timing: leaders and
+//! The caller slows the ticks (see [`crate::Group::is_in_idle_mode`]). Idle mode affects only timing: leaders and
 //! followers detect each other's failure after the same number of ticks. Lost or reordered messages are
 //! therefore safe. At worst, a replica that wakes alone requests votes, which wakes the others and is
 //! rejected while the leader is alive.
@@ -30,8 +30,8 @@ pub(super) struct IdleState {
 }
 
 impl Driver {
-    /// See [`crate::Group::dozes`].
-    pub(crate) fn dozes(&self) -> bool {
+    /// See [`crate::Group::is_in_idle_mode`].
+    pub(crate) fn is_in_idle_mode(&self) -> bool {
         let others_do =
             |id: &u64| self.idle_state.others.contains(id) || mutants::active("dozes-before-the-others");
         let own = self.node.raft.id;
@@ -45,7 +45,7 @@ impl Driver {
 
     /// Whether this leader has no pending work and has had no recent request.
     pub(super) fn may_go_idle(&self) -> bool {
-        if self.idle_state.idle < self.config.doze_ticks || self.role() != Role::Established {
+        if self.idle_state.idle < self.config.idle_mode_ticks || self.role() != Role::Established {
             return false;
         }
         let raft = &self.node.raft;
@@ -74,10 +74,10 @@ impl Driver {
     }
 
     /// Updates idle mode from a message of the current term, by its flag or its kind.
-    pub(super) fn update_idle_mode(&mut self, from: u64, kind: Kind, dozes: bool) {
+    pub(super) fn update_idle_mode(&mut self, from: u64, kind: Kind, is_in_idle_mode: bool) {
         match kind {
-            Kind::Heartbeat => self.idle_state.told = dozes,
-            Kind::HeartbeatResponse if dozes => {
+            Kind::Heartbeat => self.idle_state.told = is_in_idle_mode,
+            Kind::HeartbeatResponse if is_in_idle_mode => {
                 self.idle_state.others.insert(from);
             }
             Kind::HeartbeatResponse => {

@@ -76,7 +76,7 @@ impl Driver {
         let said = if message.term >= self.node.raft.term { extra } else { Extra::default() };
         let (peer, term) = (message.from, message.term);
         if term >= self.node.raft.term {
-            self.update_idle_mode(peer, kind, extra.dozes);
+            self.update_idle_mode(peer, kind, extra.is_in_idle_mode);
         }
         let is_vote = matches!(kind, Kind::VoteResponse | Kind::PreVoteResponse) && !message.reject;
         let counts = match is_vote {

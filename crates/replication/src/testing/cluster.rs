@@ -66,7 +66,7 @@ pub(super) struct Replica {
     /// A received snapshot, staged separately from its own state.
     pub(super) staged: Option<LogId>,
     /// Ticks skipped in idle mode.
-    pub(super) dozed: usize,
+    pub(super) skipped_ticks: usize,
 }
 
 /// Extra replicas available for membership changes.
@@ -154,7 +154,7 @@ impl Cluster {
                 emitted: LogId::default(),
                 checkpoint: LogId::default(),
                 staged: None,
-                dozed: 0,
+                skipped_ticks: 0,
             };
             cluster.replicas.insert(voter.0, replica);
             cluster.start(voter.0)?;
@@ -269,7 +269,7 @@ impl Cluster {
         let mut config = Config::new(GroupKey { partition: 1, lineage: 1, replica: id }, self.voters.clone());
         config.seed = self.seed;
         // Short, so that idle mode overlaps with the faults.
-        config.doze_ticks = 4;
+        config.idle_mode_ticks = 4;
         // Small, so that one batch takes several messages and several outputs.
         config.limits.message_bytes_max = 100;
         config.limits.messages_in_flight_max = 4;

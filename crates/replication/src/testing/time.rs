@@ -10,11 +10,11 @@ impl Cluster {
     /// Ticks one replica, at a reduced rate if it is idle.
     pub(super) fn tick(&mut self, id: u64) -> Result<(), Violation> {
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
-        replica.dozed += 1;
-        if replica.group.as_ref().is_some_and(Group::dozes) && replica.dozed < SLOWLY {
+        replica.skipped_ticks += 1;
+        if replica.group.as_ref().is_some_and(Group::is_in_idle_mode) && replica.skipped_ticks < SLOWLY {
             return Ok(());
         }
-        replica.dozed = 0;
+        replica.skipped_ticks = 0;
         self.step(id, Input::Tick)
     }
 

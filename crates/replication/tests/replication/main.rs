@@ -1,7 +1,7 @@
 //! Tests of the public API over in-memory disks and network. The `sim` crate covers the real WAL and partitions.
 
-mod dozing;
 mod hostile_messages;
+mod idle_mode;
 mod members;
 mod members_accidents;
 mod members_model;

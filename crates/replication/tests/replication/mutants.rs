@@ -129,9 +129,9 @@ fn awake_alone() -> Result<(), Violation> {
     cluster.rest(3)?;
     cluster.isolate(leader % 3 + 1);
     cluster.rest(30)?;
-    let dozes = cluster.group(leader).is_some_and(|group| group.dozes());
+    let is_in_idle_mode = cluster.group(leader).is_some_and(|group| group.is_in_idle_mode());
     let detail = format!("{leader} dozes, and one of the others does not");
-    if dozes { Err(Violation { invariant: "LeaderDozesLast", detail }) } else { Ok(()) }
+    if is_in_idle_mode { Err(Violation { invariant: "LeaderDozesLast", detail }) } else { Ok(()) }
 }
 
 /// A member of a busy group needs a snapshot whose transfer takes `ticks`, longer than the checkpoint interval. Returns

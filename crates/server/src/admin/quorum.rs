@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::catalog::placement::{FaultTolerance, outlook};
+use engine::catalog::placement::{FaultTolerance, assess_tolerance};
 use engine::catalog::{CATALOG, PlacementView, ReplicaView};
 use engine::id::{HubId, NodeId, PartitionId};
 
@@ -89,7 +89,7 @@ pub fn quorum_losses(layout: &Layout) -> BTreeMap<Group, QuorumLoss> {
     let silent: BTreeSet<NodeId> = layout.absent.nodes.keys().copied().collect();
     let mut found = BTreeMap::new();
     for (down, lack) in [(unavailable_nodes(layout), QuorumLoss::Possible), (silent, QuorumLoss::Certain)] {
-        for group in outlook(&[], &[], &changing, &down).groups {
+        for group in assess_tolerance(&[], &[], &changing, &down).groups {
             if group.losses == 0 {
                 found.insert((group.hub, group.partition), lack);
             }
@@ -108,9 +108,9 @@ pub fn fault_tolerance(layout: &Layout) -> FaultTolerance {
     // A replica on a full disk acknowledges nothing.
     down.extend(&layout.absent.full);
     let needed: Vec<PlacementView> = layout.placements.iter().flat_map(|it| voter_sets(layout, it)).collect();
-    let of_sets = outlook(&layout.nodes, &layout.hubs, &needed, &down);
+    let of_sets = assess_tolerance(&layout.nodes, &layout.hubs, &needed, &down);
     // Count replicas and capacity separately, so that none is counted in two sets.
-    let mut seen = outlook(&layout.nodes, &layout.hubs, &voting(layout), &down);
+    let mut seen = assess_tolerance(&layout.nodes, &layout.hubs, &voting(layout), &down);
     for group in &mut seen.groups {
         if lacks.get(&(group.hub, group.partition)) == Some(&QuorumLoss::Certain) {
             group.losses = 0;

@@ -31,7 +31,7 @@ pub(super) fn warnings(HubDiagnosis { name, lease, report, failover, .. }: &HubD
 }
 
 fn deserted(hub: &str, lease: &Lease, next: &Result<String, Hold>) -> Option<Warning> {
-    let outlook = match next {
+    let next_step = match next {
         Ok(site) => format!("the hub fails over to site {site:?} after its failure timeout"),
         Err(Hold::NoStandby) => return None,
         Err(Hold::Disabled) => {
@@ -47,7 +47,7 @@ fn deserted(hub: &str, lease: &Lease, next: &Result<String, Hold>) -> Option<War
         Err(Hold::Drained) => "the sites with standby workers are drained".to_owned(),
         Err(Hold::Budget) => "the hub has moved too often and its flap budget is used up".to_owned(),
     };
-    let detail = format!("hub {hub}: owner site {:?} has no workers; {outlook}", lease.owner);
+    let detail = format!("hub {hub}: owner site {:?} has no workers; {next_step}", lease.owner);
     Some(warning(&codes::OWNER_WITHOUT_WORKERS, detail))
 }
 

@@ -94,7 +94,7 @@ impl Serving {
     /// Configures the partition's feed and runs its senders until cancelled.
     async fn serve(self: Arc<Self>, partition: PartitionId) {
         let standing = self.configured(partition).await;
-        let mut couriers = JoinSet::new();
+        let mut webhook_senders = JoinSet::new();
         for (subscription, receiver) in &self.subscriptions {
             let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
             let upto = upto.map_or(standing.last, |known| known.upto);
@@ -106,7 +106,7 @@ impl Serving {
                 subscription: subscription.clone(),
                 receiver: Arc::clone(receiver),
             };
-            couriers.spawn(run.go(upto));
+            webhook_senders.spawn(run.go(upto));
         }
         if partition == lease::TOLD_IN && standing.keep > 0 {
             let node = &self.shared.node;
@@ -115,7 +115,7 @@ impl Serving {
                 Box::pin(super::apps::watch(node, &self.hub))
             );
         }
-        while couriers.join_next().await.is_some() {}
+        while webhook_senders.join_next().await.is_some() {}
         // Nothing more to do in this leadership.
         std::future::pending::<()>().await;
     }
@@ -188,30 +188,30 @@ impl Run {
             retry_for,
             acknowledged_together: ACKNOWLEDGED_TOGETHER,
         };
-        let mut courier = WebhookSender::new(terms, upto);
+        let mut webhook_sender = WebhookSender::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
         loop {
             // Interleave new events and dead letters, so that neither starves the other.
             if growth.has_changed().unwrap_or(false) {
-                tell_growth(&mut courier, &mut growth, &mut asked);
+                tell_growth(&mut webhook_sender, &mut growth, &mut asked);
             }
-            let step = courier.next(self.now());
+            let step = webhook_sender.next(self.now());
             let done = match step {
-                Step::Read { after } => self.read(&mut courier, after).await,
-                Step::ReadLetters { after } => self.read_letters(&mut courier, after).await,
+                Step::Read { after } => self.read(&mut webhook_sender, after).await,
+                Step::ReadLetters { after } => self.read_letters(&mut webhook_sender, after).await,
                 Step::Acknowledge(told) => {
                     let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(told)).await;
-                    asked.map(|_| courier.on_acknowledged())
+                    asked.map(|_| webhook_sender.on_acknowledged())
                 }
                 Step::Post(events) => {
                     match self.post(&events).await {
                         // Short waits let settled events be acknowledged during the pause.
                         Err(pause) => tokio::time::sleep(pause.min(Duration::from_secs(1))).await,
-                        Ok(Outcome::Refused(_)) if events.len() > 1 => courier.on_batch_refused(),
+                        Ok(Outcome::Refused(_)) if events.len() > 1 => webhook_sender.on_batch_refused(),
                         Ok(outcome) => {
                             failure = self.count(&outcome, &events, failure.as_deref());
-                            courier.on_posted(outcome, self.now());
+                            webhook_sender.on_posted(outcome, self.now());
                         }
                     }
                     Ok(())
@@ -224,12 +224,12 @@ impl Run {
                     if growth.changed().await.is_err() {
                         return;
                     }
-                    tell_growth(&mut courier, &mut growth, &mut asked);
+                    tell_growth(&mut webhook_sender, &mut growth, &mut asked);
                     Ok(())
                 }
             };
             if done.is_err() {
-                courier.on_unavailable(self.now());
+                webhook_sender.on_unavailable(self.now());
             }
         }
     }
@@ -238,7 +238,7 @@ impl Run {
         self.shared.node.platform().clock.monotonic()
     }
 
-    async fn read(&self, courier: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
+    async fn read(&self, webhook_sender: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
         let events = self.hub.feed_events(self.partition, after, PAGE).await?;
         let missed = events.first().map_or(0, |first| first.number.saturating_sub(after + 1));
         if missed > 0 {
@@ -252,13 +252,13 @@ impl Run {
                 "events were dropped before delivery"
             );
         }
-        courier.on_read(events);
+        webhook_sender.on_read(events);
         Ok(())
     }
 
-    async fn read_letters(&self, courier: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
+    async fn read_letters(&self, webhook_sender: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
         let name = self.subscription.name.clone();
-        courier.on_letters(self.hub.feed_letters(self.partition, name, after, PAGE).await?);
+        webhook_sender.on_letters(self.hub.feed_letters(self.partition, name, after, PAGE).await?);
         Ok(())
     }
 
@@ -302,9 +302,9 @@ impl Run {
 }
 
 /// `asked` is the count of dead-letter resend requests at the sender's last notification.
-fn tell_growth(courier: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
-    courier.on_grown(Growth::Events);
+fn tell_growth(webhook_sender: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
+    webhook_sender.on_grown(Growth::Events);
     if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {
-        courier.on_grown(Growth::Letters);
+        webhook_sender.on_grown(Growth::Letters);
     }
 }

@@ -316,7 +316,7 @@ mod tests {
         }
     }
 
-    fn courier(batch: usize) -> WebhookSender {
+    fn webhook_sender(batch: usize) -> WebhookSender {
         let wanted = vec![Lifecycle::Started, Lifecycle::Completed];
         let subscription = "mail".to_owned();
         let retry_for = Duration::from_secs(100);
@@ -336,47 +336,47 @@ mod tests {
 
     #[test]
     fn filtered_events_are_settled_without_a_post() {
-        let mut courier = courier(10);
-        assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
-        courier.on_read(vec![
+        let mut webhook_sender = webhook_sender(10);
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 4 });
+        webhook_sender.on_read(vec![
             event(5, Lifecycle::Started),
             event(6, Lifecycle::Suspended),
             event(7, Lifecycle::Completed),
             event(8, Lifecycle::Purged),
         ]);
-        assert_eq!(posted(courier.next(at(0))), [5, 7]);
-        courier.on_posted(Outcome::Taken, at(0));
-        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
-        courier.on_letters(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::Read { after: 7 });
-        courier.on_read(vec![event(8, Lifecycle::Purged)]);
-        assert_eq!(courier.next(at(0)), Step::Read { after: 8 });
-        courier.on_read(Vec::new());
+        assert_eq!(posted(webhook_sender.next(at(0))), [5, 7]);
+        webhook_sender.on_posted(Outcome::Taken, at(0));
+        assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 0 });
+        webhook_sender.on_letters(Vec::new());
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 7 });
+        webhook_sender.on_read(vec![event(8, Lifecycle::Purged)]);
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 8 });
+        webhook_sender.on_read(Vec::new());
         assert!(
-            matches!(courier.next(at(0)), Step::Acknowledge(told) if told.upto == 8 && told.dead.is_empty())
+            matches!(webhook_sender.next(at(0)), Step::Acknowledge(told) if told.upto == 8 && told.dead.is_empty())
         );
-        courier.on_acknowledged();
-        assert_eq!(courier.next(at(0)), Step::Rest);
+        webhook_sender.on_acknowledged();
+        assert_eq!(webhook_sender.next(at(0)), Step::Rest);
     }
 
     #[test]
     fn failed_post_is_retried_with_backoff_and_then_dead_lettered() {
-        let mut courier = courier(1);
-        courier.next(at(0));
-        courier.on_read(vec![event(5, Lifecycle::Started), event(6, Lifecycle::Completed)]);
+        let mut webhook_sender = webhook_sender(1);
+        webhook_sender.next(at(0));
+        webhook_sender.on_read(vec![event(5, Lifecycle::Started), event(6, Lifecycle::Completed)]);
         let mut now = at(0);
         let mut posts = 0;
         while now < at(200) {
-            match courier.next(now) {
+            match webhook_sender.next(now) {
                 Step::Post(events) if events[0].number == 5 => {
                     posts += 1;
-                    courier.on_posted(Outcome::Failed("no answer".to_owned()), now);
+                    webhook_sender.on_posted(Outcome::Failed("no answer".to_owned()), now);
                 }
                 Step::Pause(pause) => now += pause,
                 Step::Acknowledge(told) => {
                     assert_eq!((told.upto, told.dead[0].number, told.dead[0].attempts), (5, 5, posts));
-                    courier.on_acknowledged();
-                    assert_eq!(posted(courier.next(now)), [6], "the next goes on");
+                    webhook_sender.on_acknowledged();
+                    assert_eq!(posted(webhook_sender.next(now)), [6], "the next goes on");
                     return;
                 }
                 other => panic!("{other:?} at {now:?}"),
@@ -387,31 +387,35 @@ mod tests {
 
     #[test]
     fn feed_growth_during_a_read_is_not_missed() {
-        let mut courier = courier(1);
-        assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
-        courier.on_grown(Growth::Events);
-        courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
-        courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
-        courier.on_grown(Growth::Events);
-        courier.on_letters(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::Read { after: 4 });
-        courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::Rest, "new events are no reason to go through all letters");
+        let mut webhook_sender = webhook_sender(1);
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 4 });
+        webhook_sender.on_grown(Growth::Events);
+        webhook_sender.on_read(Vec::new());
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 4 });
+        webhook_sender.on_read(Vec::new());
+        assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 0 });
+        webhook_sender.on_grown(Growth::Events);
+        webhook_sender.on_letters(Vec::new());
+        assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 4 });
+        webhook_sender.on_read(Vec::new());
+        assert_eq!(
+            webhook_sender.next(at(0)),
+            Step::Rest,
+            "new events are no reason to go through all letters"
+        );
         for _ in 0..2 {
-            courier.on_grown(Growth::Letters);
-            courier.on_letters(Vec::new());
-            assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
+            webhook_sender.on_grown(Growth::Letters);
+            webhook_sender.on_letters(Vec::new());
+            assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 0 });
         }
     }
 
     #[test]
     fn dead_letter_is_resent_on_request() {
-        let mut courier = courier(1);
-        courier.next(at(0));
-        courier.on_read(Vec::new());
-        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 });
+        let mut webhook_sender = webhook_sender(1);
+        webhook_sender.next(at(0));
+        webhook_sender.on_read(Vec::new());
+        assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 0 });
         let letter = |number, again| DeadLetter {
             event: event(number, Lifecycle::Started),
             why: String::new(),
@@ -419,22 +423,26 @@ mod tests {
             at: Timestamp::ZERO,
             again,
         };
-        courier.on_letters(vec![letter(1, false), letter(2, true)]);
-        assert_eq!(posted(courier.next(at(0))), [2]);
-        courier.on_posted(Outcome::Taken, at(0));
+        webhook_sender.on_letters(vec![letter(1, false), letter(2, true)]);
+        assert_eq!(posted(webhook_sender.next(at(0))), [2]);
+        webhook_sender.on_posted(Outcome::Taken, at(0));
         assert!(
-            matches!(courier.next(at(0)), Step::Acknowledge(told) if told.delivered == [2] && told.upto == 4)
+            matches!(webhook_sender.next(at(0)), Step::Acknowledge(told) if told.delivered == [2] && told.upto == 4)
         );
-        courier.on_acknowledged();
-        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 2 }, "none is passed twice");
-        courier.on_grown(Growth::Letters);
-        courier.on_letters(vec![letter(3, false)]);
-        assert_eq!(courier.next(at(0)), Step::ReadLetters { after: 0 }, "unless somebody has asked since");
+        webhook_sender.on_acknowledged();
+        assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 2 }, "none is passed twice");
+        webhook_sender.on_grown(Growth::Letters);
+        webhook_sender.on_letters(vec![letter(3, false)]);
+        assert_eq!(
+            webhook_sender.next(at(0)),
+            Step::ReadLetters { after: 0 },
+            "unless somebody has asked since"
+        );
     }
 
     #[test]
     fn new_events_do_not_starve_dead_letters_and_refusals_share_an_acknowledgement() {
-        let (mut courier, mut letters, mut acknowledgements) = (courier(1), Vec::new(), 0);
+        let (mut webhook_sender, mut letters, mut acknowledgements) = (webhook_sender(1), Vec::new(), 0);
         let letter = |number| DeadLetter {
             event: event(number, Lifecycle::Started),
             why: String::new(),
@@ -443,18 +451,19 @@ mod tests {
             again: true,
         };
         for _ in 0..100 {
-            match courier.next(at(0)) {
-                Step::Read { after } => {
-                    courier.on_read((1..=8).map(|more| event(after + more, Lifecycle::Started)).collect())
+            match webhook_sender.next(at(0)) {
+                Step::Read { after } => webhook_sender
+                    .on_read((1..=8).map(|more| event(after + more, Lifecycle::Started)).collect()),
+                Step::ReadLetters { after } => {
+                    webhook_sender.on_letters((after + 1..=4).map(letter).collect())
                 }
-                Step::ReadLetters { after } => courier.on_letters((after + 1..=4).map(letter).collect()),
                 Step::Post(events) => {
                     letters.extend(Some(events[0].number).filter(|number| *number <= 4));
-                    courier.on_posted(Outcome::Refused("no".to_owned()), at(0));
+                    webhook_sender.on_posted(Outcome::Refused("no".to_owned()), at(0));
                 }
                 Step::Acknowledge(_) => {
                     acknowledgements += 1;
-                    courier.on_acknowledged();
+                    webhook_sender.on_acknowledged();
                 }
                 other => panic!("{other:?}"),
             }
@@ -465,7 +474,7 @@ mod tests {
 
     #[test]
     fn a_refused_batch_is_posted_again_one_by_one() {
-        let mut sender = courier(3);
+        let mut sender = webhook_sender(3);
         sender.on_read((5..=9).map(|number| event(number, Lifecycle::Started)).collect());
         assert_eq!(posted(sender.next(at(0))), [5, 6, 7]);
         sender.on_batch_refused();

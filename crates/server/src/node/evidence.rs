@@ -123,12 +123,12 @@ impl Node {
         let wait_ms = u32::try_from((within * 2 / 3).as_millis()).unwrap_or(u32::MAX);
         let request = Request { groups: groups.iter().copied().map(GroupId::of).collect(), wait_ms };
         let (body, me) = (&Bytes::from(request.encode_to_vec()), self.gateway().me());
-        let (connected, nodes) = (self.hearing.connected(), self.known.borrow().nodes.clone());
+        let (connected, nodes) = (self.peer_handler.connected(), self.known.borrow().nodes.clone());
         let absent = self.absent(&nodes);
         let live = nodes.iter().map(|node| node.id).filter(|node| !absent.is_silent(*node));
         let unanswered = live.chain(connected.iter().copied()).chain([me]).collect();
         let calls = connected.into_iter().map(|node| async move {
-            if self.hearing.is_older(node, NODE_CALLS_SINCE) {
+            if self.peer_handler.is_older(node, NODE_CALLS_SINCE) {
                 return None;
             }
             let reply =
@@ -159,7 +159,7 @@ impl Node {
 
     async fn report_replicas(&self, Request { groups, wait_ms }: Request) -> Report {
         let groups: BTreeSet<Group> = groups.into_iter().map(GroupId::key).collect();
-        let is_restarting = groups.iter().any(|group| self.hearing.is_restarting(*group));
+        let is_restarting = groups.iter().any(|group| self.peer_handler.is_restarting(*group));
         let (mut closed, me) = (self.closed_replicas(&groups), self.gateway().me());
         let open =
             Vec::from_iter(groups.iter().filter_map(|(hub, partition)| self.registry.get(*hub, *partition)));
@@ -205,10 +205,10 @@ impl Node {
             damage,
             ..Evidence::default()
         };
-        let (unopened, mut found) = (self.hearing.unopened(), BTreeMap::new());
+        let (unopened, mut found) = (self.peer_handler.unopened(), BTreeMap::new());
         let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, log) in recovered.iter().filter(|(key, _)| groups.contains(&place_of(**key))) {
-            if self.hearing.paused(place_of(*key)).is_some() {
+            if self.peer_handler.paused(place_of(*key)).is_some() {
                 found.insert(*key, unusable(*key, PAUSED.to_owned()));
                 continue;
             }

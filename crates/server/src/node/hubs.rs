@@ -419,7 +419,7 @@ impl Node {
         let closed: Vec<HubId> =
             self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect();
         let recovered = self.recovered_of(|_| true).into_iter().map(|key| place_of(key).0);
-        let unopened = self.hearing.unopened().into_iter().map(|(key, _)| place_of(key).0);
+        let unopened = self.peer_handler.unopened().into_iter().map(|(key, _)| place_of(key).0);
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
@@ -471,8 +471,8 @@ impl Node {
 
     /// Notifies all nodes, including this one, to reread the catalog after a change made through this node.
     pub fn catalog_moved(&self) {
-        self.hearing.catalog_moved();
-        for node in self.hearing.connected() {
+        self.peer_handler.catalog_moved();
+        for node in self.peer_handler.connected() {
             // Nodes that miss this poll shortly afterwards.
             let moved = Kind::CatalogMoved(CatalogMoved::default());
             let _sent = self.gateway().links().send(node, Lane::Urgent, moved);

@@ -90,7 +90,7 @@ impl Node {
         *last = position.map(|_| asked);
         let leaders = self.leaders(&placements);
         let heard_at = self.platform.clock.wall();
-        let (absent, mut queued) = (Absent { full, ..self.absent(&nodes) }, self.hearing.queued());
+        let (absent, mut queued) = (Absent { full, ..self.absent(&nodes) }, self.peer_handler.queued());
         queued.insert(self.gateway().me(), self.queued.waiting());
         let mut layout =
             Layout { cluster_settings, nodes, hubs, leaders, queued, heard_at, absent, ..Layout::default() };

@@ -95,7 +95,7 @@ pub struct Node {
     /// This node's identity and its connection to its peers.
     place: Place,
     registry: ReplicaRegistry,
-    hearing: Arc<PeerHandler>,
+    peer_handler: Arc<PeerHandler>,
     /// The last layout read from the catalog; empty on a standalone node.
     known: watch::Sender<Arc<Layout>>,
     /// The hosted services as last read from the catalog.
@@ -310,7 +310,7 @@ impl Node {
             outages: watch::Sender::default(),
             catalog_commands: watch::Sender::default(),
             hubs_in_doubt: tokio::sync::Notify::new(),
-            hearing: Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing)),
+            peer_handler: Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing)),
             registry,
             copies,
             known: watch::Sender::new(Arc::default()),
@@ -320,10 +320,10 @@ impl Node {
             platform,
             metrics,
         };
-        node.gateway().set_replicas(Arc::clone(&node.hearing) as Arc<dyn FrameHandler>);
+        node.gateway().set_replicas(Arc::clone(&node.peer_handler) as Arc<dyn FrameHandler>);
         node.leave_closed(&recovered.quarantined);
         node.mark_lost_replicas();
-        node.hearing.suspects.found(&recovered.remains);
+        node.peer_handler.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
         node.note_destroyed(ended);
         node.catalog = node.open_catalog()?;

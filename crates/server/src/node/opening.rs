@@ -80,7 +80,7 @@ impl Node {
                 let founded = (key.lineage > 1).then_some(Founded { lineage: key.lineage, index: 0 });
                 Some(ReplicaSpec { replica: ReplicaId(key.replica), founded, ..ReplicaSpec::first() })
             }
-            None if self.hearing.is_broken(CATALOG, PartitionId(0)) => None,
+            None if self.peer_handler.is_broken(CATALOG, PartitionId(0)) => None,
             None => (self.gateway().me() == FIRST_NODE && self.place.founds).then(ReplicaSpec::first),
         }
     }
@@ -89,7 +89,7 @@ impl Node {
     pub(super) fn leave_closed(&self, damaged: &BTreeMap<GroupKey, storage::Damage>) {
         for (group, damage) in damaged {
             let (hub, partition) = place_of(*group);
-            self.hearing.broke((hub, partition), Broken::Damaged(*group));
+            self.peer_handler.broke((hub, partition), Broken::Damaged(*group));
             self.metrics.partitions.halted.inc();
             let at = format!("{} at {}", damage.file.display(), damage.offset);
             stays_closed(
@@ -144,7 +144,7 @@ impl Node {
         let lineage = replica_spec.founded.map_or(lineage, |founded| Lineage(founded.lineage));
         let lineage = self.restarted_lineage(hub).unwrap_or(lineage);
         let key = group_key((hub, partition), lineage, replica_spec.replica);
-        if self.hearing.is_broken(hub, partition) {
+        if self.peer_handler.is_broken(hub, partition) {
             return Err(Halt::Storage(
                 "it failed to open earlier; check the server log and restart the node".to_owned(),
             ));
@@ -156,7 +156,7 @@ impl Node {
                 return;
             }
             let why = if halt.is_damage() { Broken::Damaged } else { Broken::Failed };
-            self.hearing.broke((hub, partition), why(key));
+            self.peer_handler.broke((hub, partition), why(key));
             self.metrics.partitions.halted.inc();
         })
     }
@@ -223,7 +223,7 @@ impl Node {
             riding_number: 0,
             written: 0,
             lead: Box::new(lead),
-            follow: Arc::clone(&self.hearing.moved),
+            follow: Arc::clone(&self.peer_handler.moved),
         };
         address.adopt(core, outside);
         Ok(address)
@@ -288,7 +288,7 @@ impl Node {
         let disk = self.disk_of(hub);
         // A replica whose log is corrupt has run before, and resyncs from its peers.
         let founding = match (replica_spec.founded, origin) {
-            _ if self.hearing.suspects.contains(key) => None,
+            _ if self.peer_handler.suspects.contains(key) => None,
             (Some(founded), _) => is_founding(replica_spec, recovered().get(&key)).then_some(founded.index),
             (None, Some(origin)) => founding_index((origin, partition), replica_spec, recovered().get(&key)),
             (None, None) => None,
@@ -310,7 +310,7 @@ impl Node {
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let log = recovered().remove(&key);
-        let group = match self.hearing.suspects.take(key) {
+        let group = match self.peer_handler.suspects.take(key) {
             // It is opened only once it is covered.
             Some(suspect) => Group::open_blank(config, suspect)?,
             None => open_group(config, log, (&path, applied), founding)?,
@@ -322,7 +322,7 @@ impl Node {
         let serving = match machine {
             // The catalog needs no node lease, because it defines the seed nodes.
             Machine::Catalog => Serving::default(),
-            Machine::Partition { .. } => self.hearing.leasing.serving.clone(),
+            Machine::Partition { .. } => self.peer_handler.leasing.serving.clone(),
         };
         Tuning {
             serving,

@@ -55,7 +55,7 @@ impl<Q: Serialize + DeserializeOwned, A: Serialize + DeserializeOwned> Survey<Q,
         question: &Q,
         within: Duration,
     ) -> BTreeMap<NodeId, Option<A>> {
-        let others = node.hearing.connected().into_iter();
+        let others = node.peer_handler.connected().into_iter();
         let calls =
             others.map(|to| async move { (to, self.ask(node.gateway(), to, question, within).await) });
         let mut answers = BTreeMap::from_iter(join_all(calls).await);

@@ -33,7 +33,7 @@ impl Node {
         if self.is_one_of_several() {
             let (clock, received) =
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
-            let room = self.hearing.room.clone();
+            let room = self.peer_handler.room.clone();
             let copies =
                 SnapshotTransfers::new(self.copies.clone(), self.registry.clone(), room, clock, received);
             let work = move || {
@@ -44,10 +44,10 @@ impl Node {
         }
         for number in 0..self.runner_count() {
             let clock = Arc::clone(&self.platform.clock);
-            let agreed = self.hearing.leasing.agreed.clone();
-            let tray = RunnerHandle::new(Runner::new(Arc::clone(&clock), agreed));
-            self.runners.push(tray.clone());
-            threads.push(begin(&format!("outlast-run-{number}"), move || tray.run(&*clock, calm))?);
+            let agreed = self.peer_handler.leasing.agreed.clone();
+            let runner_handle = RunnerHandle::new(Runner::new(Arc::clone(&clock), agreed));
+            self.runners.push(runner_handle.clone());
+            threads.push(begin(&format!("outlast-run-{number}"), move || runner_handle.run(&*clock, calm))?);
         }
         self.threads = Mutex::new(threads);
         Ok(())

@@ -20,7 +20,7 @@ pub type Outcomes = Vec<Result<Outcome, Unavailable>>;
 /// A handle for sending messages to one local replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    tray: RunnerHandle,
+    runner_handle: RunnerHandle,
     slot: u64,
 }
 
@@ -176,60 +176,60 @@ impl<T> Waiting<T> {
 
 impl Address {
     /// Slot `slot` of a runner.
-    pub fn new(tray: RunnerHandle, slot: u64) -> Self {
-        Self { tray, slot }
+    pub fn new(runner_handle: RunnerHandle, slot: u64) -> Self {
+        Self { runner_handle, slot }
     }
 
     /// Sends an event to the partition.
     pub fn send(&self, event: Event) {
-        self.tray.post(Delivery::Event { slot: self.slot, event });
+        self.runner_handle.post(Delivery::Event { slot: self.slot, event });
     }
 
     /// Sends an event that is resent if lost, or drops it if the mailbox is flooded. This bounds the memory of a runner
     /// that stalls for days.
     pub fn send_unless_flooded(&self, event: Event) {
-        if self.tray.mail().len() < FLOOD {
+        if self.runner_handle.mail().len() < FLOOD {
             self.send(event);
         }
     }
 
     /// Submits a command whose caller awaits the reply.
     pub fn ask(&self, request: Box<Request>, waiting: Waiting<Outcome>) {
-        self.tray.post(Delivery::Ask { slot: self.slot, request, waiting });
+        self.runner_handle.post(Delivery::Ask { slot: self.slot, request, waiting });
     }
 
     /// Submits commands that the runner handles without a pause, so they must be few and cheap.
     pub fn ask_all(&self, requests: Vec<Box<Request>>, waiting: Waiting<Outcomes>) {
-        self.tray.post(Delivery::AskAll { slot: self.slot, requests, waiting });
+        self.runner_handle.post(Delivery::AskAll { slot: self.slot, requests, waiting });
     }
 
     /// Submits a query.
     pub fn question(&self, question: Box<Query>, waiting: Waiting<QueryResult>) {
-        self.tray.post(Delivery::Question { slot: self.slot, question, waiting });
+        self.runner_handle.post(Delivery::Question { slot: self.slot, question, waiting });
     }
 
     /// Claims offered work for a worker that is free now.
     pub fn claim(&self, grant: Grant) {
-        self.tray.post(Delivery::Claim { slot: self.slot, grant });
+        self.runner_handle.post(Delivery::Claim { slot: self.slot, grant });
     }
 
     /// Compares the replica with its leader, and reports whether it [is
     /// spare](Partition::is_spare).
     pub fn compare(&self, leaders: storage::Applied) -> oneshot::Receiver<bool> {
         let (is_spare, outcome) = oneshot::channel();
-        self.tray.post(Delivery::Compare { slot: self.slot, leaders, is_spare });
+        self.runner_handle.post(Delivery::Compare { slot: self.slot, leaders, is_spare });
         outcome
     }
 
     /// Hands a partition over to the runner.
     pub fn adopt(&self, partition: Partition, outside: EffectExecutor) {
         let resident = Box::new((partition, outside));
-        self.tray.post(Delivery::Adopt { slot: self.slot, resident });
+        self.runner_handle.post(Delivery::Adopt { slot: self.slot, resident });
     }
 
     /// Takes a partition away from the runner.
     pub fn release(&self, done: oneshot::Sender<()>) {
-        self.tray.post(Delivery::Release { slot: self.slot, done });
+        self.runner_handle.post(Delivery::Release { slot: self.slot, done });
     }
 
     /// Runs a short function on the replica between two of its steps. The receiver fails if the replica has stopped.
@@ -243,7 +243,7 @@ impl Address {
                 drop(result.send(visit(partition)));
             }
         }));
-        self.tray.post(Delivery::Visit { slot: self.slot, visitor });
+        self.runner_handle.post(Delivery::Visit { slot: self.slot, visitor });
         outcome
     }
 
@@ -254,7 +254,7 @@ impl Address {
     ) -> oneshot::Receiver<T> {
         let (result, outcome) = oneshot::channel();
         let visitor = Visitor(Box::new(move |partition| drop(result.send(inspect(partition)))));
-        self.tray.post(Delivery::Visit { slot: self.slot, visitor });
+        self.runner_handle.post(Delivery::Visit { slot: self.slot, visitor });
         outcome
     }
 }

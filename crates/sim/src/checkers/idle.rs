@@ -19,7 +19,7 @@ impl IdleGroups {
     /// Checks a replica after a step.
     pub fn on_step(&mut self, partition: PartitionId, group: &Group) -> Result<(), Violation> {
         let term = group.term();
-        if !group.dozes() {
+        if !group.is_in_idle_mode() {
             return Ok(());
         }
         self.0.insert((partition, term, group.replica()));

@@ -118,7 +118,7 @@ pub struct Checkers {
     /// Group memberships.
     pub members: members::Members,
     /// The replicas that have entered idle mode.
-    pub dozing: idle::IdleGroups,
+    pub idle_mode: idle::IdleGroups,
     /// State at each position.
     pub digests: digests::Digests,
     /// The catalog's rows after each entry.

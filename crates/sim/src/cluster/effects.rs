@@ -55,10 +55,11 @@ impl World {
                 self.marks.reach("leader deposed with a dirty working set");
                 if let Some(resident) = self.resident(life, partition) {
                     resident.out.clear();
-                    resident.courier = None;
+                    resident.webhook_sender = None;
                     // Pending replies are still checked, but must not reach the next leadership's
                     // webhook sender.
-                    let its = resident.askers.values_mut().filter(|it| matches!(it.asker, Asker::Courier));
+                    let its =
+                        resident.askers.values_mut().filter(|it| matches!(it.asker, Asker::WebhookSender));
                     its.for_each(|asked| asked.asker = Asker::Peer);
                     resident.ticker = None;
                 }
@@ -71,7 +72,7 @@ impl World {
                 if self.resident(life, partition).is_some_and(|it| it.core.is_frozen()) {
                     self.marks.reach("leader elected while frozen");
                 } else if !self.setup.is_recovery() {
-                    self.begin_courier(life, partition);
+                    self.start_sender(life, partition);
                     self.begin_ticker(life, partition);
                 }
             }

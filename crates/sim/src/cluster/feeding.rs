@@ -231,7 +231,7 @@ impl World {
             self.marks.reach("replica too far ahead of its tables");
             unstored::on_step(&resident.core, end)?;
         }
-        self.checkers.dozing.on_step(partition, resident.core.group())?;
+        self.checkers.idle_mode.on_step(partition, resident.core.group())?;
         let settles = !std::mem::replace(&mut resident.settling, true);
         let has_answered = !resident.outputs.settled.is_empty();
         if let Some(pause) = machine.pause_due.take_if(|_| has_answered) {

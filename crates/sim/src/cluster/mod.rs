@@ -234,7 +234,7 @@ impl World {
                 self.question(to, partition, (*question, committed), asker)
             }
             SimEvent::Ticker(life, partition) => self.ticker(life, partition),
-            SimEvent::Courier(life, partition, since) => self.courier(life, partition, since),
+            SimEvent::WebhookSender(life, partition, since) => self.webhook_sender(life, partition, since),
             SimEvent::TellWanted(life, partition) => self.tell_wanted(life, partition),
             SimEvent::Posted(posted) => {
                 self.posted(posted);

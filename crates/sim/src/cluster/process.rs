@@ -199,7 +199,7 @@ pub struct HostedReplica {
     /// The entry at which its rows were last compared with those of others.
     pub compared: Option<LogId>,
     /// Delivers lifecycle events while it leads.
-    pub courier: Option<ModelledSender>,
+    pub webhook_sender: Option<ModelledSender>,
     /// Proposes the ticks of schedules while it leads.
     pub ticker: Option<Ticker>,
     /// The highest commit index of any replica at each tick, back to the age reported for stale reads.
@@ -227,7 +227,7 @@ impl HostedReplica {
             led: None,
             doubt: None,
             compared: None,
-            courier: None,
+            webhook_sender: None,
             ticker: None,
             ticks: BTreeMap::new(),
             carried: BTreeMap::new(),
@@ -588,7 +588,7 @@ fn group_config(setup: &Setup, key: GroupKey, voters: Vec<ReplicaId>) -> Config 
     let mut config = Config::new(key, voters);
     config.seed = setup.seed ^ key.partition;
     // Short, so that groups enter idle mode between faults.
-    config.doze_ticks = 4;
+    config.idle_mode_ticks = 4;
     config.limits = setup.limits();
     config
 }

@@ -41,7 +41,7 @@ pub enum Asker {
     /// A worker, by the number of its work item.
     Worker(u64),
     /// The webhook sender of the partition itself.
-    Courier,
+    WebhookSender,
     /// The ticker of the partition itself.
     Ticker,
     /// Another partition, which gets its reply as a message.
@@ -135,7 +135,7 @@ pub enum SimEvent {
         asker: Asker,
     },
     /// Steps the webhook sender that started at this time, if it still exists.
-    Courier(ProcessId, PartitionId, Micros),
+    WebhookSender(ProcessId, PartitionId, Micros),
     /// Sends a new leader its desired membership, in runs without a catalog.
     TellWanted(ProcessId, PartitionId),
     /// Delivers a webhook response.
@@ -203,7 +203,7 @@ impl SimEvent {
         match self {
             Self::Tick(life)
             | Self::Settle(life, _)
-            | Self::Courier(life, ..)
+            | Self::WebhookSender(life, ..)
             | Self::TellWanted(life, _)
             | Self::Ticker(life, _)
             | Self::Follow(life)

@@ -40,7 +40,7 @@ impl World {
             Asker::Client(_)
             | Asker::AuxiliaryOp(_)
             | Asker::Worker(_)
-            | Asker::Courier
+            | Asker::WebhookSender
             | Asker::Ticker
             | Asker::Node(..)
             | Asker::Operator
@@ -111,8 +111,8 @@ impl World {
             }
             (Some(Asker::Worker(item)), Settled::Reply(Err(why))) => self.worked(item, taken, &Err(why)),
             (Some(Asker::Ticker), settled) => self.ticker_heard(life, partition, settled),
-            (Some(Asker::Courier), settled) => {
-                self.courier_heard(life, partition, settled);
+            (Some(Asker::WebhookSender), settled) => {
+                self.on_sender_reply(life, partition, settled);
                 Ok(())
             }
             (Some(Asker::Client(call)), settled) => self.answered(call, settled),

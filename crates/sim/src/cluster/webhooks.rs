@@ -33,7 +33,7 @@ const RETRY_FOR: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct ModelledSender {
     /// `None` until the cursor has been read.
-    courier: Option<WebhookSender>,
+    webhook_sender: Option<WebhookSender>,
     /// A request or its reply is in flight.
     is_busy: bool,
     /// When its leadership began, which distinguishes it from other senders.
@@ -58,13 +58,13 @@ impl Posted {
 
 impl World {
     /// On a new leader, configures the feed and starts the webhook sender.
-    pub(super) fn begin_courier(&mut self, life: ProcessId, partition: PartitionId) {
+    pub(super) fn start_sender(&mut self, life: ProcessId, partition: PartitionId) {
         self.configure_feed(life, partition);
         let since = self.now;
         if let Some(resident) = self.resident(life, partition) {
-            resident.courier = Some(ModelledSender { courier: None, is_busy: false, since });
+            resident.webhook_sender = Some(ModelledSender { webhook_sender: None, is_busy: false, since });
         }
-        self.wake_courier(life, partition, 5 * MS);
+        self.wake_sender(life, partition, 5 * MS);
     }
 
     fn configure_feed(&mut self, life: ProcessId, partition: PartitionId) {
@@ -76,96 +76,103 @@ impl World {
 
     /// The feed has grown.
     pub(super) fn feed_grew(&mut self, life: ProcessId, partition: PartitionId, by: Growth) {
-        let Some(played) = self.resident(life, partition).and_then(|resident| resident.courier.as_mut())
+        let Some(played) =
+            self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut())
         else {
             return;
         };
-        if let Some(courier) = &mut played.courier {
-            courier.on_grown(by);
+        if let Some(webhook_sender) = &mut played.webhook_sender {
+            webhook_sender.on_grown(by);
         }
-        self.wake_courier(life, partition, MS);
+        self.wake_sender(life, partition, MS);
     }
 
-    fn wake_courier(&mut self, life: ProcessId, partition: PartitionId, spread: u64) {
+    fn wake_sender(&mut self, life: ProcessId, partition: PartitionId, spread: u64) {
         let at = self.soon(50, spread);
-        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let played = self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut());
         if let Some(played) = played.filter(|played| !played.is_busy) {
             played.is_busy = true;
             let since = played.since;
-            self.queue.push(at, SimEvent::Courier(life, partition, since));
+            self.queue.push(at, SimEvent::WebhookSender(life, partition, since));
         }
     }
 
     /// Runs the webhook sender's next step.
-    pub(super) fn courier(
+    pub(super) fn webhook_sender(
         &mut self,
         life: ProcessId,
         partition: PartitionId,
         since: Micros,
     ) -> Result<(), Violation> {
         let now = Duration::from_micros(self.now);
-        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let played = self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut());
         let Some(played) = played.filter(|played| played.since == since) else { return Ok(()) };
         played.is_busy = false;
-        let step = played.courier.as_mut().map(|courier| courier.next(now));
+        let step = played.webhook_sender.as_mut().map(|webhook_sender| webhook_sender.next(now));
         let subscription = SUBSCRIPTION.to_owned();
         match step {
-            None => self.courier_asks(life, partition, Query::Feed),
+            None => self.sender_request(life, partition, Query::Feed),
             Some(Step::Read { after }) => {
-                self.courier_asks(life, partition, Query::FeedEvents { after, limit: PAGE })
+                self.sender_request(life, partition, Query::FeedEvents { after, limit: PAGE })
             }
             Some(Step::ReadLetters { after }) => {
-                self.courier_asks(life, partition, Query::FeedLetters { subscription, after, limit: PAGE })
+                self.sender_request(life, partition, Query::FeedLetters { subscription, after, limit: PAGE })
             }
             Some(Step::Acknowledge(told)) => {
                 let request = Request::Partition(Command::AcknowledgeFeed(told));
                 let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-                let ticket = Some(resident.asked_by_courier());
+                let ticket = Some(resident.sender_ticket());
                 self.feed(life, partition, Event::asked(request, ticket))
             }
             Some(Step::Post(events)) => self.post(life, partition, &events),
             Some(Step::Pause(pause)) => {
                 let pause = u64::try_from(pause.as_micros()).unwrap_or(MS);
-                self.wake_courier(life, partition, pause.max(1));
+                self.wake_sender(life, partition, pause.max(1));
                 Ok(())
             }
             Some(Step::Rest) => Ok(()),
         }
     }
 
-    fn courier_asks(
+    fn sender_request(
         &mut self,
         life: ProcessId,
         partition: PartitionId,
         question: Query,
     ) -> Result<(), Violation> {
         let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let ticket = resident.asked_by_courier();
+        let ticket = resident.sender_ticket();
         self.feed(life, partition, Event::Questioned { question, ticket })
     }
 
     /// Delivers a partition's reply or error to the webhook sender.
-    pub(super) fn courier_heard(&mut self, life: ProcessId, partition: PartitionId, settled: Settled) {
+    pub(super) fn on_sender_reply(&mut self, life: ProcessId, partition: PartitionId, settled: Settled) {
         let now = Duration::from_micros(self.now);
-        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let played = self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut());
         let Some(played) = played else { return };
         played.is_busy = false;
         let is_answered = matches!(settled, Settled::Answer(Ok(_)));
-        match (&mut played.courier, settled) {
-            (None, Settled::Answer(Ok(QueryResult::Feed(standing)))) => played.courier = begun(&standing),
-            (Some(courier), Settled::Answer(Ok(QueryResult::FeedEvents(events)))) => courier.on_read(events),
-            (Some(courier), Settled::Answer(Ok(QueryResult::FeedLetters(letters)))) => {
-                courier.on_letters(letters);
+        match (&mut played.webhook_sender, settled) {
+            (None, Settled::Answer(Ok(QueryResult::Feed(standing)))) => {
+                played.webhook_sender = begun(&standing)
             }
-            (Some(courier), Settled::Reply(Ok(_))) => courier.on_acknowledged(),
-            (Some(courier), Settled::Answer(Err(_)) | Settled::Reply(Err(_))) => courier.on_unavailable(now),
+            (Some(webhook_sender), Settled::Answer(Ok(QueryResult::FeedEvents(events)))) => {
+                webhook_sender.on_read(events)
+            }
+            (Some(webhook_sender), Settled::Answer(Ok(QueryResult::FeedLetters(letters)))) => {
+                webhook_sender.on_letters(letters);
+            }
+            (Some(webhook_sender), Settled::Reply(Ok(_))) => webhook_sender.on_acknowledged(),
+            (Some(webhook_sender), Settled::Answer(Err(_)) | Settled::Reply(Err(_))) => {
+                webhook_sender.on_unavailable(now)
+            }
             (None | Some(_), _) => {}
         }
         // The configuration was rejected, for example during a leadership transfer. The server also retries.
-        if is_answered && played.courier.is_none() && self.healed {
+        if is_answered && played.webhook_sender.is_none() && self.healed {
             self.configure_feed(life, partition);
         }
-        self.wake_courier(life, partition, 2 * MS);
+        self.wake_sender(life, partition, 2 * MS);
     }
 
     /// Posts events. The receiver accepts or rejects them, and its response may be lost or outlive
@@ -191,7 +198,7 @@ impl World {
             }
         };
         let at = self.soon(50, 5 * MS);
-        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let played = self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut());
         if let Some(played) = played {
             played.is_busy = true;
             let since = played.since;
@@ -204,19 +211,19 @@ impl World {
     pub(super) fn posted(&mut self, posted: Posted) {
         let Posted { life, partition, since, outcome } = posted;
         let now = Duration::from_micros(self.now);
-        let played = self.resident(life, partition).and_then(|resident| resident.courier.as_mut());
+        let played = self.resident(life, partition).and_then(|resident| resident.webhook_sender.as_mut());
         let Some(played) = played.filter(|played| played.since == since) else {
             return self.marks.reach("leader gone before its post was answered");
         };
         played.is_busy = false;
         let is_failed = matches!(outcome, Outcome::Failed(_));
-        if let Some(courier) = &mut played.courier {
-            courier.on_posted(outcome, now);
+        if let Some(webhook_sender) = &mut played.webhook_sender {
+            webhook_sender.on_posted(outcome, now);
         }
         if is_failed {
             self.marks.reach("lifecycle event posted again");
         }
-        self.wake_courier(life, partition, 2 * MS);
+        self.wake_sender(life, partition, 2 * MS);
     }
 
     /// Requests redelivery of all dead letters. Returns whether there were any.
@@ -238,15 +245,15 @@ impl World {
     }
 
     /// Whether every leader's webhook sender has nothing left to do.
-    pub fn couriers_rest(&self) -> bool {
+    pub fn senders_are_idle(&self) -> bool {
         (0..self.setup.partitions).map(PartitionId).all(|partition| {
             let node = self.leader(partition).and_then(|at| self.nodes.get(at));
             let resident = node.and_then(|node| node.process.as_ref()?.residents.get(&partition));
             let Some(resident) = resident else { return false };
             // Uncommitted events are delivered later.
             let is_committed = resident.core.committed().index == resident.core.group().last().index;
-            let played = resident.courier.as_ref();
-            is_committed && played.is_some_and(|played| played.courier.is_some() && !played.is_busy)
+            let played = resident.webhook_sender.as_ref();
+            is_committed && played.is_some_and(|played| played.webhook_sender.is_some() && !played.is_busy)
         })
     }
 
@@ -269,11 +276,11 @@ impl World {
 
 impl HostedReplica {
     /// Issues a ticket for the webhook sender, which blocks until the reply.
-    fn asked_by_courier(&mut self) -> Ticket {
-        if let Some(played) = &mut self.courier {
+    fn sender_ticket(&mut self) -> Ticket {
+        if let Some(played) = &mut self.webhook_sender {
             played.is_busy = true;
         }
-        self.ticket(Asker::Courier)
+        self.ticket(Asker::WebhookSender)
     }
 }
 

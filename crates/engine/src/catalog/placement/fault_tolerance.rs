@@ -70,7 +70,7 @@ pub struct DomainLoss {
 }
 
 /// What the layout survives while these nodes are down.
-pub fn outlook(
+pub fn assess_tolerance(
     nodes: &[NodeView],
     hubs: &[HubView],
     placements: &[PlacementView],

@@ -1,7 +1,7 @@
 //! Replica placement, as pure functions of the catalog's views.
 //!
 //! [`place`] chooses one partition's nodes or explains why it cannot. [`next_moves`] rebalances all
-//! groups, the catalog included, as nodes join and leave. [`outlook`] reports which failures the
+//! groups, the catalog included, as nodes join and leave. [`assess_tolerance`] reports which failures the
 //! layout survives. `PlaceReplicas` and each group's leader execute the result.
 //!
 //! Candidates are nodes with spare capacity that the hub's policy allows. The rules, by priority:
@@ -31,7 +31,7 @@ use crate::mutants;
 
 use choose::{Field, Sought};
 pub use domains::{Level, all_in_one, only_named};
-pub use fault_tolerance::{DomainLoss, FaultTolerance, GroupTolerance, LevelTolerance, outlook};
+pub use fault_tolerance::{DomainLoss, FaultTolerance, GroupTolerance, LevelTolerance, assess_tolerance};
 pub use leaders::{HandOver, Leadership};
 pub use liveness::{Absence, Absent, NodeLiveness};
 pub use moves::{

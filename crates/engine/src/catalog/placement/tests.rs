@@ -494,7 +494,7 @@ fn fault_tolerance_analysis_matches_losing_each_domain_and_each_pair() {
         };
         let placements: Vec<PlacementView> = (0..3).map(|at| placement(1, at, &random(&mut dice))).collect();
         let down: BTreeSet<NodeId> = random(&mut dice).into_iter().take(dice.below(2)).collect();
-        let found = outlook(&nodes, &[], &placements, &down);
+        let found = assess_tolerance(&nodes, &[], &placements, &down);
         let stopped = |lost: &dyn Fn(NodeId) -> bool| -> BTreeSet<u32> {
             let ends = |placement: &&PlacementView| {
                 let living = placement.replicas.iter().filter(|replica| !lost(replica.node)).count();
@@ -535,7 +535,7 @@ fn lost_replicas_fit_elsewhere_only_with_enough_capacity_on_allowed_nodes() {
         let mut nodes: Vec<NodeView> = (1..=4).map(|id| node(id, &format!("/z{id}"), "", "")).collect();
         let mut hubs = [hub(1, Survive::Host, 3)];
         (nodes[3].capacity, hubs[0].placement.invalid) = (Some(capacity), vec![invalid.to_owned()]);
-        let found = outlook(&nodes, &hubs, &placements, &BTreeSet::new());
+        let found = assess_tolerance(&nodes, &hubs, &placements, &BTreeSet::new());
         assert_eq!(found.levels[0].domains[0].fits_elsewhere, stay == 0);
         let (changing, absent) = (&BTreeSet::new(), &Absent::default());
         let cluster = Cluster { nodes: &nodes, hubs: &hubs, placements: &placements, changing, absent };

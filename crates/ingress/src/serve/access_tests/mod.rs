@@ -578,7 +578,7 @@ async fn unauthenticated_connections_are_limited_per_address() {
     guarded.let_in("ann", Role::Worker, &[OWN]).await;
     let config = guarded.server.node.config().clone();
     let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
-    let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let [authenticator, _] = doors.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     let comes = async || {
@@ -590,7 +590,7 @@ async fn unauthenticated_connections_are_limited_per_address() {
             std::io::Result::Ok(stream)
         };
         let (_open, received) = tokio::join!(speaks, async {
-            Arc::clone(&porter).receive(listener.accept().await.expect("somebody is there").0).await
+            Arc::clone(&authenticator).receive(listener.accept().await.expect("somebody is there").0).await
         });
         received.map(|(_, visitor)| visitor)
     };

@@ -105,7 +105,7 @@ async fn connection_closes_when_its_certificates_ca_is_removed() {
         guarded.server.node.platform(),
         guarded.server.api.access(),
     );
-    let [porter, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let [authenticator, _] = doors.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let comes = async |authority: &CertificateAuthority| {
         let key = new_key().expect("a key");
@@ -116,7 +116,7 @@ async fn connection_closes_when_its_certificates_ca_is_removed() {
             stream.write_all(b"PRI").await.map(|()| stream)
         };
         let (_open, received) = tokio::join!(speaks, async {
-            Arc::clone(&porter).receive(listener.accept().await.expect("somebody is there").0).await
+            Arc::clone(&authenticator).receive(listener.accept().await.expect("somebody is there").0).await
         });
         received.expect("his authority counts").1
     };
@@ -124,7 +124,7 @@ async fn connection_closes_when_its_certificates_ca_is_removed() {
     let ended = || visitors.each_ref().map(|it| it.stay(std::future::pending()).now_or_never().is_some());
     assert_eq!(ended(), [false, false]);
     put(&*guarded.disk, "/tls/clients.pem", next.certificate_pem());
-    porter.certificates.reload();
+    authenticator.certificates.reload();
     assert_eq!(ended(), [true, false]);
     guarded.server.stop().await.expect("an orderly stop");
 }

@@ -169,7 +169,7 @@ impl Node {
 
     /// Writes the layout to disk if it has changed.
     pub(super) fn cache_layout(&self, layout: &Layout) {
-        let mut on_disk = self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut on_disk = self.peer_handler.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
         on_disk.keep(&*self.platform.disk, &self.kept_path(), CacheFile::of(layout));
     }
 

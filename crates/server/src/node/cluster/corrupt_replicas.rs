@@ -82,11 +82,11 @@ impl Node {
     /// Wipes and reopens covered replicas. Never returns. Candidates repeat their requests, so a failed attempt needs
     /// no retry of its own.
     pub(super) async fn keep_suspects(&self) {
-        let suspects = &self.hearing.suspects;
+        let suspects = &self.peer_handler.suspects;
         loop {
             suspects.covered.notified().await;
             for (key, floor) in suspects.take_covered() {
-                if self.hearing.unopened().contains(&(key, Broken::Damaged(key))) {
+                if self.peer_handler.unopened().contains(&(key, Broken::Damaged(key))) {
                     self.begin_blank(key, floor);
                 }
             }
@@ -106,11 +106,11 @@ impl Node {
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }
-        self.hearing.mended(place);
+        self.peer_handler.mended(place);
         self.open_replica(place, &replica_spec, hub);
-        if self.registry.get(id, partition).is_none() && !self.hearing.is_broken(id, partition) {
+        if self.registry.get(id, partition).is_none() && !self.peer_handler.is_broken(id, partition) {
             // For example, the disk is full.
-            return self.hearing.broke(place, Broken::Damaged(key));
+            return self.peer_handler.broke(place, Broken::Damaged(key));
         }
         self.metrics.partitions.halted.dec();
         tracing::warn!(

@@ -90,11 +90,11 @@ fn free_beside(replica_handle: &ReplicaHandle) -> Option<u64> {
 
 impl Node {
     pub(super) fn without_room(&self) -> Vec<GroupKey> {
-        if self.hearing.room.lock().is_empty() {
+        if self.peer_handler.room.lock().is_empty() {
             return Vec::new();
         }
         let free = self.platform.disk.free_bytes(&self.config.node.data_dir).unwrap_or(0);
-        self.hearing.room.lacking(free, self.platform.clock.monotonic())
+        self.peer_handler.room.lacking(free, self.platform.clock.monotonic())
     }
 
     /// The health condition for current shortages, if any.

@@ -55,7 +55,7 @@ impl Node {
             _ => return Err(FenceError::Catalog(mismatch())),
         };
         self.catalog_moved();
-        let (leasing, lost) = (&self.hearing.leasing, lost - attested);
+        let (leasing, lost) = (&self.peer_handler.leasing, lost - attested);
         let grantors = seeds.grantors(&lost);
         loop {
             let confirmed: BTreeSet<_> =
@@ -72,12 +72,12 @@ impl Node {
     }
 
     fn reachable_nodes(&self) -> BTreeSet<NodeId> {
-        self.hearing.connected().into_iter().chain([self.gateway().me()]).collect()
+        self.peer_handler.connected().into_iter().chain([self.gateway().me()]).collect()
     }
 
     /// Reports each seed set that this node has stored to the catalog. Never returns.
     pub(super) async fn report_seed_sets(&self) {
-        let (leasing, mut known) = (&self.hearing.leasing, self.known());
+        let (leasing, mut known) = (&self.peer_handler.leasing, self.known());
         loop {
             let layout = Arc::clone(&known.borrow_and_update());
             let report = layout
@@ -87,7 +87,7 @@ impl Node {
             if let Some(report) = report {
                 // A layout is cached and given to the node lease before it is published.
                 let is_stored =
-                    self.hearing.on_disk.lock().unwrap_or_else(PoisonError::into_inner).is_current();
+                    self.peer_handler.on_disk.lock().unwrap_or_else(PoisonError::into_inner).is_current();
                 if !is_stored || !leasing.is_from_current_seeds() {
                     tokio::time::sleep(leasing.settings.renew / POLLS_PER_RENEWAL).await;
                     continue;

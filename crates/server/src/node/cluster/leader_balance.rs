@@ -138,7 +138,7 @@ impl Node {
             absent,
             leases,
             leaders: groups.filter_map(|group| Some((group, self.leader_of(group)?))).collect(),
-            held: self.hearing.held(now),
+            held: self.peer_handler.held(now),
         };
         for HandOver { group, from, to } in memory.hand_overs(around, self.gateway().me(), now) {
             if let Some((replica_handle, address)) = self.registry.get(group.0, group.1)
@@ -168,10 +168,10 @@ impl Node {
     pub(crate) fn hold(&self, (hub, partition): Group, to: NodeId, span: Duration) {
         let seconds = u32::try_from(span.as_secs()).unwrap_or(u32::MAX);
         let hold = frame::Hold { hub: hub.0, partition: partition.0, node: to.0, seconds };
-        for node in self.hearing.connected() {
+        for node in self.peer_handler.connected() {
             self.gateway().send(node, Kind::Hold(hold));
         }
-        self.hearing.hold(hold);
+        self.peer_handler.hold(hold);
     }
 }
 

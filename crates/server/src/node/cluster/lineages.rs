@@ -113,7 +113,7 @@ impl Leasing {
 impl Node {
     /// Persists this node's pending state.
     pub(super) fn keep_histories(&self) {
-        let leasing = &self.hearing.leasing;
+        let leasing = &self.peer_handler.leasing;
         let Some(histories) = leasing.wanted() else { return };
         let kept = LineageFile::from(&histories);
         let (disk, path) = (&self.platform.disk, path(&self.config.node.data_dir));

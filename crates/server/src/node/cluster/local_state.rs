@@ -22,7 +22,7 @@ impl LocalState for Node {
     }
 
     fn is_contested(&self, hub: HubId) -> bool {
-        self.hearing.is_contested(hub)
+        self.peer_handler.is_contested(hub)
     }
 
     fn stored_replicas(&self, group: Group) -> Vec<u64> {
@@ -31,8 +31,8 @@ impl LocalState for Node {
 
     fn may_open(&self, (hub, partition): Group) -> bool {
         self.registry.get(hub, partition).is_none()
-            && !self.hearing.is_broken(hub, partition)
-            && self.hearing.ended.key_of((hub, partition)).is_none()
+            && !self.peer_handler.is_broken(hub, partition)
+            && self.peer_handler.ended.key_of((hub, partition)).is_none()
     }
 
     fn hosted_replicas(&self) -> Vec<GroupKey> {
@@ -41,7 +41,7 @@ impl LocalState for Node {
 
     fn faulty_replicas(&self) -> Vec<(GroupKey, ReplicaFault)> {
         let open = self.registry.all().into_iter().filter_map(|(it, _)| Some((it.key, fault_of(&it)?)));
-        let unopened = self.hearing.unopened().into_iter().map(|(key, why)| {
+        let unopened = self.peer_handler.unopened().into_iter().map(|(key, why)| {
             (key, if why == Broken::Damaged(key) { ReplicaFault::Unopened } else { ReplicaFault::Failed })
         });
         open.chain(unopened).collect()
@@ -60,11 +60,11 @@ impl LocalState for Node {
     }
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {
-        self.hearing.connected()
+        self.peer_handler.connected()
     }
 
     fn peer_editions(&self) -> BTreeMap<NodeId, u32> {
-        self.hearing.editions()
+        self.peer_handler.editions()
     }
 
     fn agreed_edition(&self) -> u32 {

@@ -294,13 +294,13 @@ impl Leasing {
 impl Node {
     /// Whether this node holds a valid node lease.
     pub fn serves(&self) -> bool {
-        self.hearing.leasing.serving.lasts()
+        self.peer_handler.leasing.serving.lasts()
     }
 
     /// The clock for times that are written to a log or compared with one. It follows the seed nodes if the local
     /// clock is wrong.
     pub fn clock(&self) -> Arc<dyn Clock> {
-        self.hearing.leasing.agreed_clock()
+        self.peer_handler.leasing.agreed_clock()
     }
 
     /// The cluster's agreed time.
@@ -310,7 +310,7 @@ impl Node {
 
     /// Whether [`Self::clock`] is confirmed by a quorum of seed nodes, or there is no other node to ask.
     pub(crate) fn knows_time(&self) -> bool {
-        let leasing = &self.hearing.leasing;
+        let leasing = &self.peer_handler.leasing;
         leasing.agreed.is_known()
             || !leasing.links.are_some()
             || leasing.seeds() == BTreeSet::from([leasing.me])
@@ -318,12 +318,12 @@ impl Node {
 
     /// The local wall clock's offset and whether it is ahead, if a quorum of seed nodes disagrees with it.
     pub fn clock_error(&self) -> Option<(Duration, bool)> {
-        self.hearing.leasing.agreed.error(&*self.platform.clock)
+        self.peer_handler.leasing.agreed.error(&*self.platform.clock)
     }
 
     /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.
     pub fn seeds_missing(&self) -> (Vec<String>, usize) {
-        let (leasing, layout) = (&self.hearing.leasing, Arc::clone(&self.known.borrow()));
+        let (leasing, layout) = (&self.peer_handler.leasing, Arc::clone(&self.known.borrow()));
         let inside = leasing.lock();
         let name = |id: NodeId| layout.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
         (inside.lease.missing(now(&*leasing.clock)).map(name).collect(), inside.lease.seeds().len())
@@ -331,7 +331,7 @@ impl Node {
 
     /// Renews the node lease, and notifies the local replicas when it is gained or lost. Never returns.
     pub(super) async fn keep_lease(&self) {
-        let leasing = &self.hearing.leasing;
+        let leasing = &self.peer_handler.leasing;
         let mut served = false;
         loop {
             leasing.pulse.step(|| self.keep_histories());
@@ -349,7 +349,7 @@ impl Node {
 
     /// Closes the replicas of ended lineages. A grant that announced the end counts only afterwards.
     async fn give_up_histories(&self) {
-        let leasing = &self.hearing.leasing;
+        let leasing = &self.peer_handler.leasing;
         let news = {
             let inside = leasing.lock();
             inside.lease.lineages().news_in(&inside.over)

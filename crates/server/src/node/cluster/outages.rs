@@ -122,7 +122,7 @@ impl Node {
         let (started, me) = (self.platform.clock.monotonic(), self.gateway().me());
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let (layout, peers) = (self.last_accepted_layout(), self.hearing.connected());
+            let (layout, peers) = (self.last_accepted_layout(), self.peer_handler.connected());
             let judged = self.judge_leaderless(&layout).await;
             let now = (self.platform.clock.monotonic(), self.now());
             let before = self.outages.borrow().clone();
@@ -134,13 +134,15 @@ impl Node {
             let outages = Outages {
                 quorums: groups.update(missing.map(|(group, _)| *group), now),
                 nodes: nodes.update(self.absent(&layout.nodes).nodes.into_keys(), now),
-                is_announcer: peers.range(..me).all(|peer| self.hearing.is_older(*peer, NODE_CALLS_SINCE)),
+                is_announcer: peers
+                    .range(..me)
+                    .all(|peer| self.peer_handler.is_older(*peer, NODE_CALLS_SINCE)),
             };
             if layout.is_kept && now.0 < started + STARTUP_GRACE {
                 continue;
             }
             // A peer that has connected meanwhile may bring the quorum back.
-            let is_current = self.hearing.connected().is_subset(&peers);
+            let is_current = self.peer_handler.connected().is_subset(&peers);
             let certain =
                 outages.quorums.keys().filter(|it| is_current && judged.get(*it) == Some(&Quorum::Missing));
             self.gateway().set_lost_quorums(certain.copied().collect());

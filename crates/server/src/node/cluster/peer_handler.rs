@@ -245,15 +245,15 @@ impl Node {
     /// The unresponsive nodes, and when their replicas will be replaced.
     pub fn absent(&self, nodes: &[NodeView]) -> Absent {
         let now = self.platform.clock.monotonic();
-        self.hearing.absent(nodes, self.gateway().me(), (now, self.config.placement.replace_after))
+        self.peer_handler.absent(nodes, self.gateway().me(), (now, self.config.placement.replace_after))
     }
 
     /// Records failures as they happen. Otherwise, while the catalog is down, a failure timeout would start only when
     /// an operator asks for the status.
     pub(super) async fn keep_listening(&self) {
         loop {
-            let moved = self.hearing.heard_moved.notified();
-            if self.hearing.lock().twins.is_in_doubt() {
+            let moved = self.peer_handler.heard_moved.notified();
+            if self.peer_handler.lock().twins.is_in_doubt() {
                 // Check again when woken or on timeout.
                 drop(tokio::time::timeout(self.config.peers.silence_max, moved).await);
             } else {
@@ -268,7 +268,7 @@ impl Node {
 
     fn refuse_twins(&self) {
         let (me, now) = (self.gateway().me(), self.platform.clock.monotonic());
-        let twins = self.hearing.lock().twins.look(me, now, 2 * self.config.peers.silence_max);
+        let twins = self.peer_handler.lock().twins.look(me, now, 2 * self.config.peers.silence_max);
         let Some(twins) = twins else { return };
         for peer in &twins {
             let (code, node) = (codes::PEER_TWICE.id, peer.node.0);
@@ -279,13 +279,13 @@ impl Node {
 
     /// Reports this node's sessions, queued writes and faults to its peers, if they have changed.
     pub(super) fn tell_heard(&self) {
-        let _in_order = self.hearing.telling.lock().unwrap_or_else(PoisonError::into_inner);
+        let _in_order = self.peer_handler.telling.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
         let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
         let (me, is_slow) = (self.gateway().me(), log.disk_slow.get() != 0);
         let has_slow_links = self.metrics.partitions.links_slow.get() != 0;
         let connected = {
-            let mut heard = self.hearing.lock();
+            let mut heard = self.peer_handler.lock();
             heard.is_news |= note(&mut heard.failed, me, has_failed);
             heard.is_news |= note(&mut heard.slow, me, is_slow);
             heard.is_news |= note(&mut heard.slow_links, me, has_slow_links);

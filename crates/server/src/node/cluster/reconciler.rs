@@ -46,7 +46,7 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
                     RETRY_DELAY
                 }
             };
-            drop(tokio::time::timeout(pause, node.hearing.moved.notified()).await);
+            drop(tokio::time::timeout(pause, node.peer_handler.moved.notified()).await);
         }
     };
     // With its own driver, because the other one is waiting for the catalog.
@@ -126,7 +126,7 @@ impl<'a> Driver<'a> {
                 node.cache_layout(&layout);
             }
             Action::Configure(layout) => {
-                node.hearing.leasing.know(&layout);
+                node.peer_handler.leasing.know(&layout);
                 node.gateway().agreed().hear(layout.cluster_settings.edition());
                 Box::pin(node.quarantine_old_lineages(&layout)).await;
             }
@@ -208,12 +208,12 @@ impl Node {
             self.known.send_replace(layout);
             self.ready.send_replace(true);
             // Newly opened replicas need to learn their hub's owner.
-            self.hearing.leases_moved.notify_one();
+            self.peer_handler.leases_moved.notify_one();
         } else if !self.is_ready() {
             // Otherwise the catalog has responded meanwhile, and its layout is newer than the cache.
             self.ready.send_replace(true);
             self.known.send_replace(layout);
-            self.hearing.heard_moved.notify_one();
+            self.peer_handler.heard_moved.notify_one();
         }
     }
 }

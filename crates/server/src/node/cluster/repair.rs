@@ -37,12 +37,12 @@ impl Node {
         let mut groups: Vec<GroupKey> = registry.iter().map(|replica_handle| replica_handle.key).collect();
         let mut halted = registry.iter().filter(|replica_handle| replica_handle.has_halted()).count();
         groups.extend(self.recovered_of(|(of, _)| of == hub));
-        for (key, _) in self.hearing.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
-            self.hearing.mended(place_of(key));
+        for (key, _) in self.peer_handler.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
+            self.peer_handler.mended(place_of(key));
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
             halted += usize::from(!self.volatile.is_lost(key));
         }
-        for key in self.hearing.ended.take_hub(hub) {
+        for key in self.peer_handler.ended.take_hub(hub) {
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
         }
         self.forget(&groups);
@@ -80,12 +80,12 @@ impl Node {
                 snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
             tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
-            return self.hearing.broke(place, Broken::Damaged(key));
+            return self.peer_handler.broke(place, Broken::Damaged(key));
         }
         if !self.forget(&[key]) {
-            return self.hearing.broke(place, Broken::Damaged(key));
+            return self.peer_handler.broke(place, Broken::Damaged(key));
         }
-        self.hearing.mended(place);
+        self.peer_handler.mended(place);
         self.metrics.partitions.halted.dec_by(i64::from(!self.volatile.is_lost(key)));
     }
 }

@@ -36,7 +36,7 @@ impl Node {
             (None, Some(_)) => return,
             (_, None) => (Machine::Catalog, None, Mode::Conservative),
         };
-        let _opening = self.hearing.leasing.lock_opening();
+        let _opening = self.peer_handler.leasing.lock_opening();
         // A restart may have opened it since the caller checked. Its log is handed out only once.
         if self.registry.get(id, partition).is_some() {
             return;
@@ -55,7 +55,7 @@ impl Node {
 
     /// Closes the local replica of a group until the node restarts. Its data stays on disk.
     pub(super) async fn close_replica(&self, group: Group, why: Broken) {
-        self.hearing.broke(group, why);
+        self.peer_handler.broke(group, why);
         self.release_replica(group).await;
     }
 
@@ -97,10 +97,10 @@ impl Node {
         } else if !tokio::task::block_in_place(|| self.forget(&[key])) {
             // The next replica here would open the leftover tables as its own. Repair retries the removal.
             halted.inc();
-            self.hearing.broke(group, Broken::Failed(key));
+            self.peer_handler.broke(group, Broken::Failed(key));
         }
         // The catalog may already have placed a new replica here.
-        self.hearing.moved.notify_one();
+        self.peer_handler.moved.notify_one();
     }
 
     pub(super) async fn query_members(&self, queries: Vec<MembersQuery>) -> Vec<control::Event> {

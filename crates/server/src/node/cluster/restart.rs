@@ -69,9 +69,9 @@ impl Node {
         let refused = |why: &str| Err(RestartError::Refused(why.to_owned()));
         let reply = if on == self.gateway().me() {
             timeout(WAIT, self.handle_restart(request)).await.ok()
-        } else if !self.hearing.connected().contains(&on) {
+        } else if !self.peer_handler.connected().contains(&on) {
             return refused("its node is unreachable");
-        } else if self.hearing.is_older(on, NODE_CALLS_SINCE) {
+        } else if self.peer_handler.is_older(on, NODE_CALLS_SINCE) {
             return refused("its node runs an older version; restart the whole node");
         } else {
             timeout(WAIT, self.gateway().call_node(on, SERVICE, request.encode_to_vec().into()))
@@ -108,7 +108,7 @@ impl Node {
         let group = group.key();
         let Some(closed) = self.close_for_restart(group, dry_run).await? else { return Ok(()) };
         let _changing = self.reload_log(closed.key).await?;
-        if self.hearing.is_restarting(group) {
+        if self.peer_handler.is_restarting(group) {
             self.reopen(&closed);
         }
         self.registry
@@ -121,8 +121,8 @@ impl Node {
     pub(crate) async fn pause_replica(&self, group: Group, is_lost: bool) -> Result<ClosedReplica, String> {
         let closed = Box::pin(self.close_for_restart(group, false)).await?.ok_or("it was not closed")?;
         let _changing = self.reload_log(closed.key).await?;
-        if self.hearing.is_restarting(group) {
-            self.hearing.broke(group, Broken::Paused { is_lost });
+        if self.peer_handler.is_restarting(group) {
+            self.peer_handler.broke(group, Broken::Paused { is_lost });
         }
         Ok(closed)
     }
@@ -130,10 +130,12 @@ impl Node {
     /// Does nothing if a recovery has sealed the replica, or its hub was removed.
     pub(crate) async fn resume_replica(&self, closed: &ClosedReplica) {
         let _changing = self.changing_hubs.lock().await;
-        let _closing = self.hearing.ended.closing.lock().await;
+        let _closing = self.peer_handler.ended.closing.lock().await;
         let group = place_of(closed.key);
         // A later fault may have paused its successor.
-        if self.hearing.paused(group).is_some() && self.recovered_of(|it| it == group).contains(&closed.key) {
+        if self.peer_handler.paused(group).is_some()
+            && self.recovered_of(|it| it == group).contains(&closed.key)
+        {
             self.reopen(closed);
         }
     }
@@ -146,7 +148,7 @@ impl Node {
             Arc::new(self.layout().await.map_err(|why| why.to_string())?)
         };
         let changing = self.changing_hubs.lock().await;
-        let closing = self.hearing.ended.closing.lock().await;
+        let closing = self.peer_handler.ended.closing.lock().await;
         let (replica, address) = self.restartable(group)?;
         let spec = replica_to_open(&layout, group, self.gateway().me(), &[replica.key.replica]);
         let hub = layout.hubs.iter().find(|hub| hub.id == group.0);
@@ -172,13 +174,13 @@ impl Node {
     }
 
     fn restartable(&self, (hub, partition): Group) -> Result<(Arc<ReplicaHandle>, Address), &'static str> {
-        if self.hearing.is_restarting((hub, partition)) {
+        if self.peer_handler.is_restarting((hub, partition)) {
             return Err("it is already restarting");
         }
-        if self.hearing.paused((hub, partition)).is_some() {
+        if self.peer_handler.paused((hub, partition)).is_some() {
             return Err("an injected fault has paused it; see `outlast fault list`");
         }
-        let open = self.registry.get(hub, partition).filter(|_| !self.hearing.is_broken(hub, partition));
+        let open = self.registry.get(hub, partition).filter(|_| !self.peer_handler.is_broken(hub, partition));
         let (replica, address) = open.ok_or("the node has no open replica of the partition")?;
         let log = &self.metrics.log;
         if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {
@@ -202,7 +204,7 @@ impl Node {
         let log =
             read.map_err(|why| why.to_string()).and_then(|log| log.ok_or_else(|| "it is missing".to_owned()));
         let log = log.map_err(|why| {
-            self.hearing.broke(group, Broken::Failed(key));
+            self.peer_handler.broke(group, Broken::Failed(key));
             self.metrics.partitions.halted.inc();
             format!("it stays closed because its log cannot be read ({why}); restart the whole node")
         })?;
@@ -211,10 +213,10 @@ impl Node {
     }
 
     fn reopen(&self, ClosedReplica { key, spec, hub }: &ClosedReplica) {
-        self.hearing.mended(place_of(*key));
+        self.peer_handler.mended(place_of(*key));
         self.open_replica(place_of(*key), spec, Some(hub));
         // The replica needs to learn its members and its hub's owner again.
-        self.hearing.catalog_moved();
+        self.peer_handler.catalog_moved();
     }
 }
 

@@ -38,7 +38,7 @@ impl Node {
     }
 
     pub(super) async fn close_contested(&self, hub: &HubView) {
-        if !self.hearing.is_contested(hub.id) {
+        if !self.peer_handler.is_contested(hub.id) {
             let code = codes::CATALOG_OLDER.id;
             tracing::error!(code, hub = hub.name, "closing task hub: the catalog gave its id to another hub");
         }

@@ -90,14 +90,14 @@ impl Node {
 
     /// Fails if a replica must not open because its lineage is fenced or sealed, or another is still stored here.
     pub(in crate::node) fn check_lineage(&self, key: GroupKey) -> Result<(), Halt> {
-        let (group, lineage, ended) = (place_of(key), Lineage(key.lineage), &self.hearing.ended);
+        let (group, lineage, ended) = (place_of(key), Lineage(key.lineage), &self.peer_handler.ended);
         let is_sealed =
             self.seal_files(group, lineage).is_sealed().map_err(|why| Halt::Storage(why.to_string()))?;
         let stored = self.recovered_of(|it| it == group && it.0 != CATALOG);
         if stored.iter().any(|other| other.lineage != key.lineage) {
             return Err(Halt::Storage("this node still stores another lineage of the partition".to_owned()));
         }
-        if is_sealed || !self.hearing.leasing.goes_on(group, lineage) {
+        if is_sealed || !self.peer_handler.leasing.goes_on(group, lineage) {
             ended.insert(key);
         }
         match ended.key_of(group) {
@@ -109,18 +109,18 @@ impl Node {
     /// This node's replica of a lineage before `next`, in whatever state.
     fn replica_before(&self, group: Group, next: Lineage) -> Option<GroupKey> {
         let open = self.registry.get(group.0, group.1).map(|(replica, _)| replica.key);
-        let unopened = self.hearing.unopened().into_iter().map(|(key, _)| key);
-        let all = self.hearing.ended.key_of(group).into_iter().chain(open).chain(unopened);
+        let unopened = self.peer_handler.unopened().into_iter().map(|(key, _)| key);
+        let all = self.peer_handler.ended.key_of(group).into_iter().chain(open).chain(unopened);
         all.chain(self.recovered_of(|it| it == group))
             .find(|key| place_of(*key) == group && key.lineage < next.0)
     }
 
     /// Closes this node's replica of a lineage before `next`, if it has one.
     pub(super) async fn end_replica(&self, group: Group, next: Lineage) -> Option<GroupKey> {
-        let (ended, halted) = (&self.hearing.ended, &self.metrics.partitions.halted);
+        let (ended, halted) = (&self.peer_handler.ended, &self.metrics.partitions.halted);
         let _closing = ended.closing.lock().await;
         let key = block_in_place(|| {
-            let _opening = self.hearing.leasing.lock_opening();
+            let _opening = self.peer_handler.leasing.lock_opening();
             self.replica_before(group, next).inspect(|key| ended.insert(*key))
         })?;
         if let Some((replica, address)) = self.registry.find(key) {
@@ -138,12 +138,12 @@ impl Node {
                 (false, false) => Condition::Intact,
             };
             ended.lock().insert(group, Ended { key, tables: replica.tables().or(tables), condition });
-        } else if let Some(is_lost) = self.hearing.paused(group) {
+        } else if let Some(is_lost) = self.peer_handler.paused(group) {
             let condition = if is_lost { Condition::Unusable } else { Condition::Intact };
             ended.lock().insert(group, Ended { key, tables: None, condition });
-            self.hearing.mended(group);
-        } else if self.hearing.unopened().iter().any(|(unopened, _)| *unopened == key) {
-            self.hearing.mended(group);
+            self.peer_handler.mended(group);
+        } else if self.peer_handler.unopened().iter().any(|(unopened, _)| *unopened == key) {
+            self.peer_handler.mended(group);
             halted.dec_by(i64::from(!self.volatile.is_lost(key)));
         }
         Some(key)
@@ -152,18 +152,18 @@ impl Node {
     /// Durably seals this node's replica of a lineage before `next`, and returns what it holds. This cannot be undone.
     pub async fn seal_replica(&self, group: Group, next: Lineage) -> io::Result<Option<Evidence>> {
         let changing = self.changing_hubs.lock().await;
-        if self.hearing.is_restarting(group) {
+        if self.peer_handler.is_restarting(group) {
             return Err(io::Error::other("the replica is restarting"));
         }
         self.end_replica(group, next).await;
         drop(changing);
-        let _files = self.hearing.ended.files.lock().await;
+        let _files = self.peer_handler.ended.files.lock().await;
         self.seal_ended(group).await
     }
 
     /// The caller holds `files`.
     async fn seal_ended(&self, group: Group) -> io::Result<Option<Evidence>> {
-        let ended = &self.hearing.ended;
+        let ended = &self.peer_handler.ended;
         let closing = ended.closing.lock().await;
         let Some(key) = ended.key_of(group) else { return Ok(None) };
         drop(closing);
@@ -196,8 +196,8 @@ impl Node {
     ) -> io::Result<Vec<(GroupKey, Evidence)>> {
         let mut found = Vec::new();
         for group in groups {
-            if let Some(key) = self.hearing.ended.key_of(*group) {
-                let _files = self.hearing.ended.files.lock().await;
+            if let Some(key) = self.peer_handler.ended.key_of(*group) {
+                let _files = self.peer_handler.ended.files.lock().await;
                 found.extend(self.seal_ended(*group).await?.map(|evidence| (key, evidence)));
             }
         }
@@ -209,7 +209,7 @@ impl Node {
         for placement in &layout.placements {
             let Some(founded) = placement.founded.filter(|_| placement.hub != CATALOG) else { continue };
             let (group, next) = ((placement.hub, placement.partition), Lineage(founded.lineage));
-            if self.replica_before(group, next).is_none() || self.hearing.is_contested(group.0) {
+            if self.replica_before(group, next).is_none() || self.peer_handler.is_contested(group.0) {
                 continue;
             }
             let (hub, partition) = (group.0.0, group.1.0);
@@ -229,7 +229,7 @@ impl Node {
     }
 
     async fn quarantine_replica(&self, group: Group, next: Lineage) -> io::Result<()> {
-        let _files = self.hearing.ended.files.lock().await;
+        let _files = self.peer_handler.ended.files.lock().await;
         let Some(key) = self.end_replica(group, next).await else { return Ok(()) };
         self.seal_ended(group).await?;
         let files = self.seal_files(group, Lineage(key.lineage));
@@ -241,8 +241,8 @@ impl Node {
         if !block_in_place(|| self.forget(&[key])) {
             return Err(io::Error::other("its pending snapshot cannot be deleted"));
         }
-        self.hearing.suspects.take(key);
-        self.hearing.ended.lock().remove(&group);
+        self.peer_handler.suspects.take(key);
+        self.peer_handler.ended.lock().remove(&group);
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ impl Node {
     /// Transfers every local leadership and waits briefly. Announces the shutdown both before and after, so that the
     /// site's hubs fail over immediately even under a new catalog leader.
     pub async fn hand_over(&self) {
-        let connected = self.hearing.connected();
+        let connected = self.peer_handler.connected();
         self.say_leaving(&connected);
         let mut leaving = Vec::new();
         for (replica_handle, address) in self.registry.all() {

@@ -74,7 +74,7 @@ impl Node {
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Unavailable> {
         let (held_by, _) = self.upgrade_holder().await?;
         let layout = self.layout().await?;
-        let (version, reported) = (layout.cluster_settings.edition(), self.hearing.editions());
+        let (version, reported) = (layout.cluster_settings.edition(), self.peer_handler.editions());
         let others = layout
             .nodes
             .iter()

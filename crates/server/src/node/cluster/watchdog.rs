@@ -22,8 +22,8 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let runners = node.runners.iter().map(|runner| ("a runner", runner.pulse()));
     let pulses = [
         ("the log", node.log.pulse()),
-        ("the reconciler", &node.hearing.following),
-        ("node lease renewal", &node.hearing.leasing.pulse),
+        ("the reconciler", &node.peer_handler.following),
+        ("node lease renewal", &node.peer_handler.leasing.pulse),
     ]
     .into_iter();
     let mut watched: Vec<_> = pulses.chain(runners).map(|(who, pulse)| (who, pulse.watched())).collect();
@@ -45,7 +45,7 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         node.tell_slow(
             &codes::LINKS_SLOW,
             &node.metrics.partitions.links_slow,
-            node.hearing.leasing.look_at_links(),
+            node.peer_handler.leasing.look_at_links(),
         );
     }
 }
@@ -54,7 +54,7 @@ impl Node {
     /// Runs the reconciler's task under the watchdog, because it can block on the disk.
     pub async fn watch_following(&self, following: impl Future<Output = ()>) {
         let mut following = pin!(following);
-        poll_fn(|context| self.hearing.following.step(|| following.as_mut().poll(context))).await;
+        poll_fn(|context| self.peer_handler.following.step(|| following.as_mut().poll(context))).await;
     }
 
     fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {

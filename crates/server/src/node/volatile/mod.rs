@@ -178,13 +178,14 @@ impl Node {
             );
         }
         for key in self.volatile.lost.iter().filter(|_| self.is_one_of_several()) {
-            self.hearing.broke(place_of(*key), Broken::Damaged(*key));
+            self.peer_handler.broke(place_of(*key), Broken::Damaged(*key));
         }
     }
 
     /// The health warning while lost replicas await their replacement.
     pub(super) fn unreplaced_volatile(&self) -> Option<Condition> {
-        let count = self.hearing.unopened().iter().filter(|(key, _)| self.volatile.is_lost(*key)).count();
+        let count =
+            self.peer_handler.unopened().iter().filter(|(key, _)| self.volatile.is_lost(*key)).count();
         let detail = || format!("{count} volatile replicas are being replaced after a restart");
         (count > 0).then(|| Condition { code: &codes::VOLATILE_STATE_LOST, detail: detail() })
     }

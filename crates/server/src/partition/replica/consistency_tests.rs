@@ -42,11 +42,11 @@ struct Replica {
     later: Duration,
     /// Instances whose turns it has offered.
     offered: Vec<String>,
-    hearing: Hearing,
+    connectivity: Connectivity,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Hearing {
+enum Connectivity {
     Good,
     /// Like a corrupt replica.
     AllButHandOvers,
@@ -84,7 +84,7 @@ impl Replica {
             riding: None,
             later: Duration::ZERO,
             offered: Vec::new(),
-            hearing: Hearing::Good,
+            connectivity: Connectivity::Good,
         }
     }
 
@@ -92,11 +92,11 @@ impl Replica {
     /// messages.
     fn turn(&mut self) -> Vec<(u64, Bytes)> {
         let (mut outputs, now) = (Outputs::default(), now().plus(self.later));
-        if self.hearing == Hearing::None {
+        if self.connectivity == Connectivity::None {
             self.events.clear();
             return Vec::new();
         }
-        if self.hearing == Hearing::AllButHandOvers {
+        if self.connectivity == Connectivity::AllButHandOvers {
             self.events.retain(
                 |it| !matches!(it, Event::Received { bytes, .. } if replication::is_hand_over(bytes)),
             );
@@ -296,7 +296,7 @@ fn due_work_runs_after_a_transfer_to_an_unresponsive_replica() {
     let request = Request::Partition(Command::StartOrchestration(later));
     replicas[before].events.push_back(Event::asked(request, None));
     until(&mut replicas, |replicas| replicas[before].core.committed() == replicas[before].core.applied());
-    replicas[heir].hearing = Hearing::None;
+    replicas[heir].connectivity = Connectivity::None;
     replicas[before].events.push_back(Event::HandOver { to: vec![u64::try_from(heir).unwrap() + 1] });
     // It proposes nothing while it waits for the transfer target, and the start is due in that
     // time.
@@ -310,7 +310,7 @@ fn a_departing_leader_tries_another_target_when_one_declines() {
     grow(&mut replicas, 5);
     let before = leader(&replicas).unwrap();
     let others: Vec<_> = (0..3).filter(|other| *other != before).collect();
-    replicas[others[0]].hearing = Hearing::AllButHandOvers;
+    replicas[others[0]].connectivity = Connectivity::AllButHandOvers;
     let stay = others.iter().map(|other| replicas[*other].core.group().replica()).collect();
     replicas[before].events.push_back(Event::Wanted(MembersWanted { replicas: stay, ..Default::default() }));
     until(&mut replicas, |replicas| leader(replicas) == Some(others[1]));

@@ -19,7 +19,7 @@ use crate::partition::mutants;
 const ASK_EVERY: Duration = Duration::from_secs(3);
 /// The interval in idle mode. It exceeds the idle heartbeat interval, because a reply that arrives
 /// after the next request is ignored.
-const ASK_DOZING_EVERY: Duration = Duration::from_secs(5);
+const IDLE_READ_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Separates these read ids from those of queries, which count from 1.
 const OWN_READS: u64 = 1 << 63;
@@ -93,7 +93,7 @@ impl Partition {
     /// Requests the leader's commit index if that is due. `at` is the tick's monotonic time.
     pub(in crate::partition) fn ask_how_far(&mut self, at: Duration, now: Timestamp) -> Result<(), Halt> {
         self.freshness.come_to(self.committed.index);
-        let every = if self.group.dozes() { ASK_DOZING_EVERY } else { ASK_EVERY };
+        let every = if self.group.is_in_idle_mode() { IDLE_READ_INTERVAL } else { ASK_EVERY };
         let Some(id) = self.freshness.next_read(every, at, now) else { return Ok(()) };
         match self.group.step(Input::AskHowFar { id }) {
             Ok(()) => {}

@@ -140,7 +140,7 @@ impl Partition {
             // It may have become the last voter as a follower. Or its node lease has expired, and the renewal may come
             // without an event.
             if self.leader.is_some() { Pace::None } else { Pace::Usual }
-        } else if self.group.dozes() {
+        } else if self.group.is_in_idle_mode() {
             Pace::Slow
         } else {
             Pace::Usual

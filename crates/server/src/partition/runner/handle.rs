@@ -167,12 +167,12 @@ impl BatchGuard {
     pub fn settle(&mut self) -> bool {
         let brought = BROUGHT.with_borrow_mut(|brought| brought.as_mut().map(std::mem::take));
         let mut has_acted = false;
-        for tray in brought.into_iter().flatten() {
-            if self.steps_left > 0 && or_abort(|| tray.step_in()) {
+        for runner_handle in brought.into_iter().flatten() {
+            if self.steps_left > 0 && or_abort(|| runner_handle.step_in()) {
                 self.steps_left -= 1;
                 has_acted = true;
             } else {
-                tray.0.mail.wake();
+                runner_handle.0.mail.wake();
             }
         }
         has_acted
@@ -181,7 +181,7 @@ impl BatchGuard {
 
 impl Drop for BatchGuard {
     fn drop(&mut self) {
-        BROUGHT.take().into_iter().flatten().for_each(|tray| tray.0.mail.wake());
+        BROUGHT.take().into_iter().flatten().for_each(|runner_handle| runner_handle.0.mail.wake());
     }
 }
 
@@ -199,17 +199,17 @@ mod tests {
         (Delivery::Release { slot: 1, done }, released)
     }
 
-    fn tray() -> RunnerHandle {
+    fn runner_handle() -> RunnerHandle {
         RunnerHandle::new(Runner::new(Arc::new(SimClock::new(Duration::from_secs(1))), AgreedTime::default()))
     }
 
     #[test]
     fn a_small_batch_runs_inline_on_the_sender_when_the_batch_ends() {
-        let tray = tray();
+        let runner_handle = runner_handle();
         let mut gathering = BatchGuard::begin();
         let ((first, mut one), (second, mut two)) = (release(), release());
-        tray.post(first);
-        tray.post(second);
+        runner_handle.post(first);
+        runner_handle.post(second);
         assert!(one.try_recv().is_err(), "nothing happens until all is there");
         assert!(gathering.settle());
         assert!(one.try_recv().is_ok() && two.try_recv().is_ok());
@@ -236,9 +236,9 @@ mod tests {
         const IS_CHILD: &str = "OUTLAST_TEST_PANICS";
         if std::env::var_os(IS_CHILD).is_some() {
             let clock = Arc::new(Fragile::default());
-            let tray = RunnerHandle::new(Runner::new(clock.clone(), AgreedTime::default()));
+            let runner_handle = RunnerHandle::new(Runner::new(clock.clone(), AgreedTime::default()));
             let mut gathering = BatchGuard::begin();
-            tray.post(release().0);
+            runner_handle.post(release().0);
             clock.0.store(true, std::sync::atomic::Ordering::Relaxed);
             gathering.settle();
             return;
@@ -251,31 +251,31 @@ mod tests {
 
     #[test]
     fn large_batches_and_those_for_a_busy_runner_are_left_to_the_thread() {
-        let tray = tray();
+        let runner_handle = runner_handle();
         let mut gathering = BatchGuard::begin();
-        let busy = tray.runner();
-        tray.post(release().0);
+        let busy = runner_handle.runner();
+        runner_handle.post(release().0);
         assert!(!gathering.settle());
         drop(busy);
-        (0..LITTLE).for_each(|_| tray.post(release().0));
+        (0..LITTLE).for_each(|_| runner_handle.post(release().0));
         assert!(!gathering.settle());
-        assert_eq!(tray.mail().len(), LITTLE + 1, "all of it waits");
+        assert_eq!(runner_handle.mail().len(), LITTLE + 1, "all of it waits");
     }
 
     #[test]
     fn the_thread_is_woken_for_unprocessed_messages_and_on_stop() {
-        let tray = tray();
+        let runner_handle = runner_handle();
         let thread = std::thread::spawn({
-            let tray = tray.clone();
-            move || tray.run(&SimClock::new(Duration::from_secs(1)), || {})
+            let runner_handle = runner_handle.clone();
+            move || runner_handle.run(&SimClock::new(Duration::from_secs(1)), || {})
         });
         let (delivery, released) = release();
         let gathering = BatchGuard::begin();
-        tray.post(delivery);
+        runner_handle.post(delivery);
         drop(gathering);
         assert!(released.blocking_recv().is_ok());
         let mut gathering = BatchGuard::begin();
-        tray.post(Delivery::Stop);
+        runner_handle.post(Delivery::Stop);
         gathering.settle();
         thread.join().expect("it ends, whoever has taken the order to stop");
     }

@@ -38,8 +38,8 @@ fn a_leader_too_corrupt_to_start_a_snapshot_transfers_leadership() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     assert!(disk.fail_reads(Path::new(TABLES), 1..u64::MAX));
-    let (tray, registry) = (RunnerHandle::default(), ReplicaRegistry::default());
-    let outside = outside(&tray);
+    let (runner_handle, registry) = (RunnerHandle::default(), ReplicaRegistry::default());
+    let outside = outside(&runner_handle);
     registry.put(Arc::clone(&outside.replica_handle), outside.address.clone());
     outside.carry(&mut solo.partition, [2].into_iter());
     outside.copies.send(SnapshotJob::Stop);
@@ -54,6 +54,6 @@ fn a_leader_too_corrupt_to_start_a_snapshot_transfers_leadership() {
     .run();
     assert!(outside.replica_handle.is_damaged(), "it can be replaced");
     let mut heard = Vec::new();
-    tray.mail().receive(&mut heard, || None);
+    runner_handle.mail().receive(&mut heard, || None);
     assert!(matches!(heard[..], [Delivery::Event { event: Event::HandOver { .. }, .. }]), "{heard:?}");
 }

@@ -396,11 +396,11 @@ fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
 
     let work = Work::Turn { instance: order() };
     let (_worker, grant) = slot_for(&work);
-    let tray = RunnerHandle::default();
-    let outside = outside(&tray);
+    let runner_handle = RunnerHandle::default();
+    let outside = outside(&runner_handle);
     outside.hand_out(&mut solo.partition, &work, grant, solo.now);
     let mut heard = Vec::new();
-    tray.mail().receive(&mut heard, || None);
+    runner_handle.mail().receive(&mut heard, || None);
     let Some(Delivery::Event { event, .. }) = heard.pop() else { panic!("it tells itself: {heard:?}") };
     solo.partition.step(event, solo.now, &mut outputs);
     let why = outputs.halted.expect("it halts as for any other reason");
@@ -413,10 +413,10 @@ fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
 }
 
 /// An executor for a partition without a hub, on runner `tray`.
-fn outside(tray: &RunnerHandle) -> EffectExecutor {
+fn outside(runner_handle: &RunnerHandle) -> EffectExecutor {
     let disk: Arc<dyn platform::Disk> = Arc::new(SimDisk::new(1));
     let place = (HubId(1), PartitionId(0));
-    let address = Address::new(tray.clone(), 1);
+    let address = Address::new(runner_handle.clone(), 1);
     EffectExecutor {
         disk_short: Default::default(),
         partition: PartitionId(0),

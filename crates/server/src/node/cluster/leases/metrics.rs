@@ -18,7 +18,7 @@ impl Node {
     /// Sets the gauges of leases.
     pub(in crate::node) fn measure_leases(&self) {
         let layout = Arc::clone(&self.known.borrow());
-        let (heard, me) = (self.hearing.connected(), self.gateway().me());
+        let (heard, me) = (self.peer_handler.connected(), self.gateway().me());
         let silent = layout.nodes.iter().filter(|node| node.id != me && !heard.contains(&node.id)).count();
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         let sites = layout.nodes.iter().map(|node| node.site.clone());

@@ -64,7 +64,7 @@ pub(super) async fn run(node: Arc<Node>) {
                 LOOK_EVERY
             }
         };
-        let told = tokio::time::timeout(pause, node.hearing.leases_moved.notified()).await;
+        let told = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
         is_news = told.is_ok() || looked.is_err();
     }
 }
@@ -103,7 +103,7 @@ impl Node {
             layout = Arc::new(Layout { nodes: vec![alone], ..Layout::clone(&layout) });
         }
         self.tell_heard();
-        let (connected, left) = self.hearing.there();
+        let (connected, left) = self.peer_handler.there();
         let is_there = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
         let is_settled = |lease: &Lease| lease.moving.is_none() && lease.unowned_since.is_none();
         let is_calm = self.is_one_of_several()
@@ -135,7 +135,7 @@ impl Node {
 
     /// This node's current view of the sites.
     pub(in crate::node) fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
-        let (connected, left) = self.hearing.there();
+        let (connected, left) = self.peer_handler.there();
         SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
     }
 

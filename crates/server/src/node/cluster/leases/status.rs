@@ -64,7 +64,7 @@ impl Node {
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
         let drained = drained(&layout, &leases);
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
-        let mut up = self.hearing.connected();
+        let mut up = self.peer_handler.connected();
         up.insert(self.gateway().me());
         Ok(lease.map(|lease| LeaseStatus {
             lease,

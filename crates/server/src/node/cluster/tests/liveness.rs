@@ -131,7 +131,7 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     // The fourth node's registration is its first write to fail.
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(third.id).await;
-    assert!(first.node.hearing.connected().contains(&third.id), "it is heard all the time");
+    assert!(first.node.peer_handler.connected().contains(&third.id), "it is heard all the time");
     assert_eq!(first.node.layout_heard_last().absent.failed, BTreeSet::from([third.id]));
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
 
@@ -167,7 +167,7 @@ async fn node_reachable_by_one_peer_is_not_unresponsive() {
     net.cable.cut(first.id, second.id);
     let told = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
-        while !first.node.absent(&nodes).nodes.is_empty() || first.node.hearing.connected().len() > 1 {
+        while !first.node.absent(&nodes).nodes.is_empty() || first.node.peer_handler.connected().len() > 1 {
             often.tick().await;
         }
     };
@@ -192,7 +192,7 @@ async fn failure_timeout_starts_at_node_loss_even_without_a_catalog() {
     }
     let counted = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
-        while first.node.hearing.silent() < 2 {
+        while first.node.peer_handler.silent() < 2 {
             often.tick().await;
         }
     };

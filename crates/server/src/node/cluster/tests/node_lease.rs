@@ -59,7 +59,7 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     assert_eq!(layout.placements[0].fences(), lineages);
     assert_eq!(first.unfenceable(&layout, &unknown), unknown, "it may remember any seed set");
     first.fence(&lineages, &unknown, &unknown).await.expect("it is attested");
-    assert!(!first.hearing.is_broken(group.0, group.1), "the new lineage may open");
+    assert!(!first.peer_handler.is_broken(group.0, group.1), "the new lineage may open");
     drop(first);
     let closed = |member: &Member| member.node.registry.get(group.0, group.1).is_none();
     for member in &members {
