@@ -13,8 +13,8 @@ use crate::test::peers;
 /// Commands of the example that run alone and take options.
 const COMPARISONS: [&str; 4] = ["peers", "python", "instructions", "tables"];
 
-/// Builds the server for speed and runs the benchmarks that `arguments` name; after `--dist`, with the server that
-/// is shipped. `sites`: how long hubs stand still when they change their site, which real processes show.
+/// Builds an optimised server and runs the named benchmarks. `--dist` selects the shipped build, and `sites` measures
+/// handover pauses with real processes.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     match arguments {
         [only] if only == "sites" => crate::test::measure_sites(),

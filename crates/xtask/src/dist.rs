@@ -8,11 +8,11 @@ use crate::bench;
 use crate::process::{cargo, program};
 use crate::repository::target;
 
-/// What it is watched at: each kind of work, one at a time and many at once.
+/// The training workloads: each kind of work, both sequential and concurrent.
 const WORK: [&str; 8] =
     ["latency", "latency_batched", "event", "entity", "payloads", "fan_out", "hello", "hello_batched"];
 
-/// Builds it; where it is.
+/// Builds the binary and returns its path.
 pub(crate) fn run() -> Result<PathBuf> {
     let (counts, merge) = (target().join("dist-counts"), merger()?);
     if counts.exists() {
@@ -29,8 +29,7 @@ pub(crate) fn run() -> Result<PathBuf> {
     build(&format!("-Cprofile-use={}", merged.display()))
 }
 
-/// Builds the server with these flags. Named for this very machine's kind, so that what runs only while
-/// building is built without them.
+/// Builds the server with these flags. An explicit `--target` keeps them out of build scripts and macros.
 fn build(flags: &str) -> Result<PathBuf> {
     let kind = program("rustc").args(&["--print", "host-tuple"]).output()?;
     let kind = kind.trim();
@@ -40,7 +39,7 @@ fn build(flags: &str) -> Result<PathBuf> {
     Ok(target().join(kind).join("dist/outlast"))
 }
 
-/// The program that joins counts: a part of the toolchain, which is installed if it is missing.
+/// Finds `llvm-profdata`, and installs its toolchain component if necessary.
 fn merger() -> Result<PathBuf> {
     let libraries = program("rustc").args(&["--print", "target-libdir"]).output()?;
     let merger = PathBuf::from(libraries.trim()).with_file_name("bin").join("llvm-profdata");

@@ -29,8 +29,8 @@ pub(crate) fn cargo(arguments: &[&str]) -> Program {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut prepared = program(cargo);
     prepared.shown = "cargo".to_owned();
-    // What cargo has told us about ourselves. A build script that watches these would run again, and all above it be
-    // built again, each time somebody goes from `cargo` to `cargo xtask` or back.
+    // Cargo sets these for xtask itself. Passing them on would rerun the build scripts that watch them, and rebuild
+    // their dependents, on each switch between `cargo` and `cargo xtask`.
     let ours = std::env::vars_os().map(|(name, _)| name).filter(|name| {
         name.to_str()
             .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
@@ -64,32 +64,31 @@ impl Program {
         self
     }
 
-    /// Runs it elsewhere than at the root.
+    /// Sets the working directory.
     pub(crate) fn directory(mut self, directory: &Path) -> Self {
         self.command.current_dir(directory);
         self
     }
 
-    /// Runs it to its end, output passed through; anything but exit code 0 is an error.
+    /// Runs the program with its output shown. Fails unless it exits with 0.
     pub(crate) fn succeed(mut self) -> Result<()> {
         let status = self.command.status().with_context(|| format!("start `{}`", self.shown))?;
         self.judge(status, "")
     }
 
-    /// Runs it to its end and gives back its stdout; anything but exit code 0 is an error that
-    /// carries its stderr.
+    /// Runs the program and returns its stdout. The error for a non-zero exit includes its stderr.
     pub(crate) fn output(mut self) -> Result<String> {
         let output = self.command.output().with_context(|| format!("start `{}`", self.shown))?;
         self.judge(output.status, String::from_utf8_lossy(&output.stderr).trim_end())?;
         String::from_utf8(output.stdout).with_context(|| format!("read the output of `{}`", self.shown))
     }
 
-    /// Runs it, hands each line of stdout and stderr to `on_line`, and gives back how it ended. After
-    /// `limit` it and all its children are killed.
+    /// Passes each line of stdout and stderr to `on_line`, and returns the exit status. After `limit` the program and
+    /// its children are killed.
     pub(crate) fn lines(mut self, limit: Duration, mut on_line: impl FnMut(&str)) -> Result<ExitStatus> {
         let (lines, writer) = std::io::pipe().context("make a pipe")?;
         let stderr = writer.try_clone().context("make a pipe")?;
-        // A group of its own, so that ending it ends servers and workers it has started.
+        // A separate process group, so that a kill includes the servers and workers that it started.
         self.command.stdout(writer).stderr(stderr).process_group(0);
         let mut child = self.command.spawn().with_context(|| format!("start `{}`", self.shown))?;
         // The command holds the pipe's writing ends; while it does, reading does not end.
@@ -146,19 +145,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_that_is_not_there_is_named() {
+    fn a_missing_program_is_named() {
         let error = program("no-such-program").succeed().unwrap_err();
         assert_eq!(format!("{error:#}").split(": ").next(), Some("start `no-such-program`"));
     }
 
     #[test]
-    fn a_failure_carries_what_the_program_said() {
+    fn a_failure_includes_stderr() {
         let error = program("sh").args(&["-c", "echo why >&2; exit 3"]).output().unwrap_err();
         assert!(error.to_string().ends_with("exit status: 3\nwhy"), "{error}");
     }
 
     #[test]
-    fn lines_are_handed_over_as_they_come_and_the_status_is_told() {
+    fn lines_are_streamed_and_the_exit_status_is_returned() {
         let mut lines = Vec::new();
         let status = program("sh")
             .args(&["-c", "echo one; echo two >&2; exit 4"])

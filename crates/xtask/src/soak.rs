@@ -12,11 +12,11 @@ use anyhow::{Context as _, Result, bail};
 use crate::process::{cargo, program};
 use crate::repository::target;
 
-/// In the target directory: it belongs to a machine.
+/// Relative to the target directory, because the ledger is local to a machine.
 const LEDGER: &str = "soak.tsv";
 const HEADER: &str = "program\tshape\tfrom\tseeds\toutcome\n";
 const MINUTES: u64 = 60;
-/// Of each shape at once, so that each has its turn.
+/// Seeds per batch of each shape. The shapes take turns.
 const SHAPES: [(&str, u64); 6] = [
     ("--voters 1", 2_000),
     ("--voters 3", 1_000),
@@ -30,7 +30,7 @@ const SEEDS_PER_SECOND: u64 = 1_000;
 /// A batch that takes longer is considered hung.
 const LIMIT: Duration = Duration::from_secs(60 * 60);
 
-/// Runs seeds for so many minutes, or an hour; the first that fails ends it.
+/// Runs seeds for the given minutes, by default an hour, and stops at the first failure.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let minutes = match arguments {
         [] => MINUTES,
@@ -59,7 +59,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// What came of some seeds: `clean`, or which failed.
+/// Runs a batch, and returns `clean` or the failed seed.
 fn seeds_of(shape: &str, from: u64, seeds: u64) -> Result<String> {
     let mut failed = None;
     let run = program(target().join("sim/sim"))
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shape_goes_on_behind_what_it_ran_last() {
+    fn each_shape_resumes_after_its_last_seed() {
         let ledger = format!(
             "{HEADER}a1\t--voters 3\t0\t1000\tclean\na1\t--clusters\t0\t500\tclean\nb2\t--voters 3\t1000\t1000\tseed 1200 fails at 3 µs\n"
         );

@@ -20,7 +20,7 @@ pub(super) fn build() -> Result<PathBuf> {
     }
     println!("build the program for the Go SDK in {}", place.display());
     std::fs::create_dir_all(&place).with_context(|| format!("create {}", place.display()))?;
-    // What is fetched can be removed like all else in the target directory.
+    // A writable module cache can be deleted with the rest of the target directory.
     go.args(&["build", "-modcacherw", "-buildvcs=false", "-o"])
         .args(&[&built])
         .env("GOPATH", place.join("path"))
@@ -34,7 +34,7 @@ pub(super) fn build() -> Result<PathBuf> {
     Ok(built)
 }
 
-/// All that the program is built from.
+/// The concatenated sources, for detecting changes.
 fn sources(folder: &Path) -> Result<String> {
     let files = std::fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     let mut files = files.map(|file| Ok(file?.path())).collect::<Result<Vec<_>>>()?;

@@ -62,7 +62,7 @@ pub(super) fn is_recent(compiler: &Path) -> bool {
     program(compiler).args(&["-version"]).output().is_ok_and(|it| version(&it) >= Some(VERSION_MIN))
 }
 
-/// Of `javac 17.0.15`.
+/// Parses the major version from output such as `javac 17.0.15`.
 fn version(said: &str) -> Option<u32> {
     said.trim().strip_prefix("javac ")?.split(['.', '-', '+']).next()?.parse().ok()
 }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_compiler_is_known_by_its_first_number() {
+    fn the_major_version_is_parsed() {
         assert_eq!(
             ["javac 17.0.15\n", "javac 25-ea", "javac 1.8.0_392"].map(version),
             [Some(17), Some(25), Some(1)]

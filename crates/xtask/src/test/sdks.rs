@@ -98,7 +98,7 @@ pub(super) fn node_packages(name: &str, project: &str) -> Result<PathBuf> {
     Ok(npm)
 }
 
-/// Whether what is installed there is what the file says.
+/// Whether the installation matches the lock file `wanted`.
 fn installed(place: &Path, wanted: &Path) -> bool {
     let (have, want) = (std::fs::read(place.join(".installed")), std::fs::read(wanted));
     matches!((have, want), (Ok(have), Ok(want)) if have == want)

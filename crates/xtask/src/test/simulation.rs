@@ -31,7 +31,7 @@ const LIMIT: Duration = Duration::from_secs(80 * 60);
 /// The simulator prints a few hundred lines. It blocks when this many are unread.
 const BUFFERED_LINES_MAX: usize = 4_096;
 
-/// A simulation that runs.
+/// The progress of the background simulation.
 #[derive(Debug)]
 pub(super) struct Running(Receiver<Progress>);
 
@@ -66,7 +66,7 @@ fn all_parts(sim: &Path, progress: &SyncSender<Progress>) {
 }
 
 impl Running {
-    /// Shows and counts what it has said and still says, until it ends.
+    /// Prints and counts the buffered and remaining output.
     pub(super) fn finish(self, tally: &mut Tally) -> Result<()> {
         loop {
             match self.0.recv().context("the simulation's thread is gone before its end")? {
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bug_that_is_not_found_fails_and_so_does_a_simulation_that_is_gone() {
+    fn an_undetected_bug_and_a_crashed_simulation_both_fail() {
         let (progress, told) = sync_channel(8);
         let lines = [
             "a/b: found after 3 seeds (--seed 2): Broken",

@@ -11,7 +11,7 @@ use anyhow::Result;
 use super::tools::Missing;
 use crate::process::Program;
 
-/// Of what a failed test has said, so many lines of the beginning and of the end are shown again.
+/// How many lines of a failed test's output the summary repeats.
 const FIRST_LINES: usize = 10;
 const LAST_LINES: usize = 30;
 
@@ -29,7 +29,7 @@ pub(super) struct Tally {
     pub(super) reasons: Vec<Reason>,
 }
 
-/// The beginning and the end of what a failed test has said.
+/// The first and last lines of a failed test's output.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Reason {
     lines: VecDeque<String>,
@@ -39,7 +39,7 @@ pub(super) struct Reason {
 
 impl Reason {
     fn push(&mut self, line: &str) {
-        // The harness goes on with the list of their names.
+        // The list of failed tests follows.
         self.is_complete |= line == "failures:";
         if self.is_complete || line.is_empty() {
             return;
@@ -62,18 +62,15 @@ impl fmt::Display for Reason {
 }
 
 impl Tally {
-    /// One more passed.
     pub(super) fn pass(&mut self) {
         self.passed += 1;
     }
 
-    /// One more failed.
     pub(super) fn fail(&mut self, what: String) {
         println!("FAILED: {what}");
         self.failures.push(what);
     }
 
-    /// How many failed.
     pub(super) fn failed(&self) -> u64 {
         u64::try_from(self.failures.len()).expect("a count of lines in memory")
     }
@@ -187,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_tests_have_said_is_kept_without_its_middle() {
+    fn long_failure_output_is_cut_in_the_middle() {
         let numbers: Vec<String> = (1..=100).map(|number| number.to_string()).collect();
         let long = numbers.join("\n");
         let said =

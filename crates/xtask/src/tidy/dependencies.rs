@@ -67,8 +67,8 @@ pub(super) fn check_lock(repository: &Repository) -> Vec<String> {
     banned.chain(foreign.map(|source| format!("Cargo.lock: {source} is not crates.io"))).collect()
 }
 
-/// Whether the licences of one alternative are all allowed. As much of SPDX as packages use: where
-/// there are parentheses they hold alternatives, and `AND` stands outside.
+/// Whether all licences of one alternative are allowed. Handles the subset of SPDX in use: `OR` inside parentheses, and
+/// `AND` outside.
 fn acceptable(licence: &str, allowed: &BTreeSet<&str>) -> bool {
     if licence.contains('(') {
         return licence.split(" AND ").all(|part| acceptable(part.trim_matches(['(', ')']), allowed));

@@ -9,7 +9,7 @@ use super::Repository;
 const MARKS: &str = "crates/sim/src/marks.rs";
 const FAULTS: &str = "docs/reference/fault-matrix.md";
 
-/// Each mark is reached somewhere, and each mark that the page on faults names is one.
+/// Checks that the code uses each mark, and that the fault matrix names only existing marks.
 pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
     let lists = repository.texts.get(MARKS).map_or("", String::as_str);
     let marks: BTreeSet<_> =
@@ -26,7 +26,7 @@ pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
     unreached.chain(unknown.map(|name| format!("{FAULTS}: no mark {name:?}"))).collect()
 }
 
-/// Each seeded bug stands at a line, and each test that the page on faults names exists.
+/// Checks that the code uses each seeded bug, and that the fault matrix names only existing tests.
 pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.ending("/mutants.rs").filter(|(path, _)| path.contains("/src/")) {

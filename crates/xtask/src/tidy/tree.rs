@@ -7,7 +7,7 @@ use crate::repository::root;
 
 const ROOT_ENTRIES_MAX: usize = 20;
 const BLOB_BYTES_MAX: u64 = 1 << 20;
-/// How files may end. A new kind is added here, with a reviewer looking.
+/// Allowed file extensions. A new one needs review.
 const EXTENSIONS: &[&str] = &[
     "bin",
     "css",

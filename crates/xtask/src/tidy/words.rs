@@ -3,7 +3,7 @@
 use super::source::{Kind, find};
 use super::{Repository, crates};
 
-/// A word nobody may use, and the one to use.
+/// Banned words and their replacements.
 const SYNONYMS: &[(&str, &str)] = &[
     ("workflow", "orchestration"),
     ("saga", "orchestration"),
@@ -13,7 +13,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("shard", "partition"),
 ];
 
-/// Where a banned word is right: a path's beginning, the word (`*` for any), and why.
+/// Exemptions: a path prefix, the word (`*` for any) and the reason.
 const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/xtask/src/tidy/words.rs", "*", "names the words it bans"),
     ("crates/outlast-proto/proto/", "*", "the wire contract is not ours to word"),
