@@ -78,8 +78,11 @@ pub fn set(name: Option<&'static str>) {
 /// Whether the bug is switched on for this thread.
 #[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
-    debug_assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
-    ACTIVE.get() == Some(name)
+    // The search is slow in this unoptimised crate, so only runs with a seeded bug pay for it.
+    ACTIVE.get().is_some_and(|active| {
+        assert!(ALL.contains(&name), "seeded bug {name} is in ALL");
+        active == name
+    })
 }
 
 /// Whether the bug is switched on: never in a release build.
