@@ -218,7 +218,7 @@ impl Archive {
 
     /// Whether the store holds this archive, even if it has lost the descriptor.
     pub async fn exists(&self) -> Result<bool, Error> {
-        Ok(self.bucket.store.get(&format!("archives/{}", self.id)).await?.is_some()
+        Ok(self.bucket.store.exists(&format!("archives/{}", self.id)).await?
             || !self.bucket.list(&self.partition_path(0, "snapshots")).await?.is_empty())
     }
 

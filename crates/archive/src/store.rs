@@ -18,6 +18,10 @@ pub struct Listed {
 pub trait Store: Send + Sync + std::fmt::Debug {
     /// Reads an object; `None` if it does not exist.
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Error>;
+    /// Whether an object exists. A real store answers without transferring it.
+    async fn exists(&self, path: &str) -> Result<bool, Error> {
+        Ok(self.get(path).await?.is_some())
+    }
     /// Writes an object, replacing any other.
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error>;
     /// Writes an object unless the path exists. Returns whether it wrote.

@@ -105,6 +105,42 @@ pub async fn append(
     Ok(ArchiveProgress { at: at.into(), ..next })
 }
 
+/// The first and last index of a segment that a leader has written or read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tail {
+    /// Names the segment.
+    pub first: u64,
+    /// Inclusive.
+    pub last: u64,
+}
+
+/// Finds the segment with entry `upto`. `None` means that the store has lost it, so the next segment would not connect.
+///
+/// It takes one request if `known` is that segment.
+pub async fn find_tail(
+    archive: &Archive,
+    partition: u32,
+    upto: u64,
+    known: Option<Tail>,
+) -> Result<Option<Tail>, Error> {
+    let store = &archive.bucket.store;
+    if let Some(known) = known.filter(|it| it.last == upto) {
+        return Ok(store.exists(&archive.segment_path(partition, known.first)).await?.then_some(known));
+    }
+    // Most segments are short, so the listing rarely has to reach far back.
+    for after in [1 << 10, 1 << 20, upto].map(|entries| upto.saturating_sub(entries)) {
+        let listed = store.list(&archive.partition_path(partition, "log"), &format!("{after:020}")).await?;
+        let firsts = listed.iter().filter_map(|object| parse_index(&object.name));
+        let Some(first) = firsts.filter(|first| *first <= upto).max() else { continue };
+        let entries = match archive.bucket.read::<Segment>(&archive.segment_path(partition, first)).await {
+            Err(error) if error.is_damage() => return Ok(None),
+            segment => segment?.0.entries.len() as u64,
+        };
+        return Ok(Some(Tail { first, last: first + entries - 1 }).filter(|it| it.last >= upto));
+    }
+    Ok(None)
+}
+
 /// The first index of the newest segment after `upto`, or 0.
 ///
 /// If that is beyond the progress that a later quorum read reports, another cluster wrote it. A cluster that was started

@@ -72,7 +72,7 @@ impl BackupService {
         }
         // Partitions are configured even if the store fails, so that they retain their logs and report the error.
         let described =
-            if view.backup.is_enabled() { self.publish_descriptor(&view, &hub).await } else { Ok(()) };
+            if view.backup.is_enabled() { Box::pin(self.publish_descriptor(&view)).await } else { Ok(()) };
         if hub
             .maintenance_of_all()
             .await?
@@ -84,20 +84,44 @@ impl BackupService {
         described.map(|()| true)
     }
 
-    /// Does not start an archive again in a store that lacks its earlier uploads: the new segments would have no base.
-    async fn publish_descriptor(&self, view: &HubView, hub: &Hub) -> Result<(), BackupError> {
-        let has_uploaded = |it: &MaintenanceStatus| {
-            it.state.config.archive == view.backup.archive && it.state.progress.run > 0
-        };
-        let archive = self.archive_of(view)?;
-        // The second look covers a new archive that another node has started meanwhile.
-        if !archive.exists().await?
-            && hub.maintenance_of_all().await?.iter().any(has_uploaded)
-            && !archive.exists().await?
-        {
-            return Err(archive_not_found(&view.backup).into());
-        }
+    /// Starts an archive only in the cluster's own store, and never a second time: its segments would have no base.
+    async fn publish_descriptor(&self, view: &HubView) -> Result<(), BackupError> {
+        self.check_archives(std::slice::from_ref(view)).await?;
+        self.check_store(&view.backup.url).await?;
         self.describe(view).await
+    }
+
+    /// Fails if the store at `url` is not the one to which this cluster's hubs have uploaded.
+    pub(super) async fn check_store(&self, url: &str) -> Result<(), BackupError> {
+        self.check_archives(&self.hubs_backed_up_to(url).await?).await
+    }
+
+    pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, BackupError> {
+        let mut hubs = self.node.hubs().await?;
+        hubs.retain(|hub| hub.deleted.is_none() && hub.backup.url == url);
+        Ok(hubs)
+    }
+
+    /// Fails if one of the hubs has uploaded, and the store holds none of their archives.
+    async fn check_archives(&self, hubs: &[HubView]) -> Result<(), BackupError> {
+        for view in hubs {
+            if self.archive_of(view)?.exists().await? {
+                return Ok(());
+            }
+        }
+        for view in hubs {
+            let has_uploaded = |it: &MaintenanceStatus| {
+                it.state.config.archive == view.backup.archive && it.state.progress.run > 0
+            };
+            let (_, hub) = self.node.current_hub(&view.name).await?;
+            // Another node may have started the archive since the first look.
+            if hub.maintenance_of_all().await?.iter().any(has_uploaded)
+                && !self.archive_of(view)?.exists().await?
+            {
+                return Err(archive_not_found(&view.backup).into());
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {
@@ -144,7 +168,11 @@ impl BackupService {
         urls.retain(|url| !url.is_empty() && only.is_none_or(|only| only == *url));
         let mut outcome = Ok(());
         for url in urls {
-            outcome = outcome.and(async { Ok(self.bucket(url)?.put_catalog(&snapshot).await?) }.await);
+            let upload = async {
+                self.check_store(url).await?;
+                Ok(self.bucket(url)?.put_catalog(&snapshot).await?)
+            };
+            outcome = outcome.and(Box::pin(upload).await);
         }
         outcome
     }

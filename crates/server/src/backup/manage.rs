@@ -58,11 +58,11 @@ impl BackupService {
                 "a backup inside the data directory would be lost with it".to_owned(),
             ));
         }
-        // If a location that is in use looks new, it is not mounted, and the probe must fail.
-        let uses_location = |hub: &HubView| hub.deleted.is_none() && hub.backup.url == location.url();
-        if !self.node.hubs().await?.iter().any(uses_location) {
+        // A location that is in use and looks new is not mounted.
+        if self.hubs_backed_up_to(location.url()).await?.is_empty() {
             self.client(location.url())?.initialize().await?;
         }
+        Box::pin(self.check_store(location.url())).await?;
         bucket.probe(platform.entropy.next_u64()).await?;
         Ok(SetBackup { hub: hub.to_owned(), url: location.url().to_owned(), keep_days, nonce: self.nonce() })
     }

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use archive::objects::{Head, LogEntry};
-use archive::writer::{self, Snapshot};
+use archive::writer::{self, Snapshot, Tail};
 use archive::{Archive, Error};
 use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::{ArchiveProgress, FROZEN_SUPERSEDED, Operation};
+use engine::partition::maintenance::{ArchiveProgress, FROZEN_SUPERSEDED, Maintenance, Operation};
 use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 
@@ -61,6 +61,8 @@ pub struct Uploader<'a, H> {
     started: Timestamp,
     /// Monotonic time of the last heartbeat, and the last barrier that it covered.
     heartbeat: Option<(Duration, u64)>,
+    /// The newest segment that this leader has seen in the store.
+    tail: Option<Tail>,
     /// The outcome of a snapshot that the progress does not record yet. The caller sets it between rounds.
     pub finished: Option<Result<Snapshot, BackupError>>,
 }
@@ -81,6 +83,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             segment_bytes,
             started: host.now(),
             heartbeat: None,
+            tail: None,
             finished: None,
         }
     }
@@ -124,8 +127,8 @@ impl<'a, H: Host> Uploader<'a, H> {
             });
         let confirmed = if is_due { Some(self.check_ownership(&archive, &status).await?) } else { None };
         if state.is_archiving() {
-            let index =
-                self.upload_through(&archive, confirmed.as_ref().unwrap_or(&status).last_command).await?;
+            let wanted = confirmed.as_ref().unwrap_or(&status).last_command;
+            let index = self.upload_through(&archive, wanted, is_due).await?;
             if let Some(confirmed) = &confirmed {
                 writer::put_head(&archive, self.partition.0, Head { index, through: confirmed.now }).await?;
             }
@@ -163,18 +166,32 @@ impl<'a, H: Host> Uploader<'a, H> {
     }
 
     /// Uploads segments until the archive has `index` and a segment in its current run. Returns its last index.
-    async fn upload_through(&self, archive: &Archive, index: u64) -> Result<u64, BackupError> {
+    ///
+    /// If the store has lost the previous segment, a new run starts, which records a gap and makes a snapshot due. That
+    /// is checked before each upload, and with `check_idle` also when there is nothing to upload.
+    async fn upload_through(
+        &mut self,
+        archive: &Archive,
+        index: u64,
+        mut check_idle: bool,
+    ) -> Result<u64, BackupError> {
         loop {
             let (status, entries) = self.host.retained(self.segment_bytes).await?;
             let MaintenanceStatus { state, first_retained, pending_since, now, .. } = self.current(status)?;
             let progress = &state.progress;
-            let next = if writer::needs_run(progress, first_retained) {
+            let is_behind = progress.upto < index.max(progress.run);
+            let checks_tail = std::mem::take(&mut check_idle) || is_behind;
+            let next = if writer::needs_run(progress, first_retained)
+                || (checks_tail && self.has_lost_tail(archive, &state).await?)
+            {
                 let reads: Vec<_> =
                     (0..archive.partitions).map(|it| self.host.read(PartitionId(it))).collect();
                 let depends = try_join_all(reads).await?.iter().map(|it| it.last_command).collect();
                 writer::start_run(progress, first_retained, pending_since.unwrap_or(now).into(), depends)
-            } else if progress.upto < index.max(progress.run) {
-                writer::append(archive, self.partition.0, progress, entries).await?
+            } else if is_behind {
+                let next = writer::append(archive, self.partition.0, progress, entries).await?;
+                self.tail = Some(Tail { first: progress.upto + 1, last: next.upto });
+                next
             } else {
                 return Ok(progress.upto);
             };
@@ -184,13 +201,27 @@ impl<'a, H: Host> Uploader<'a, H> {
         }
     }
 
+    /// Whether the store lacks the last segment of the current run, for example because it is an older copy.
+    async fn has_lost_tail(&mut self, archive: &Archive, state: &Maintenance) -> Result<bool, Error> {
+        let ArchiveProgress { upto, run, .. } = state.progress;
+        if upto < run {
+            return Ok(false);
+        }
+        self.tail = writer::find_tail(archive, self.partition.0, upto, self.tail).await?;
+        match self.tail {
+            // This is another store. The right one may return, and then needs no gap.
+            None if !archive.exists().await? => Err(archive_not_found(&state.config)),
+            tail => Ok(tail.is_none()),
+        }
+    }
+
     /// Records a finished snapshot, and clears the error of an earlier round unless another snapshot is due.
     async fn advance_snapshot(&mut self, archive: &Archive) -> Result<Option<u64>, BackupError> {
         let now = self.host.now();
         if let Some(snapshot) = self.finished.take().transpose()? {
             self.finished = Some(Ok(snapshot));
             // A snapshot is usable only once the log reaches it.
-            self.upload_through(archive, snapshot.index).await?;
+            self.upload_through(archive, snapshot.index, false).await?;
             self.record(snapshot.record(&self.status().await?.state.progress, now)).await?;
             self.finished = None;
         }

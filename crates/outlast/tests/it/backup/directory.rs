@@ -46,19 +46,49 @@ fn an_unmounted_directory_is_an_outage_and_leaves_no_hole() {
 }
 
 #[test]
-fn another_store_at_the_same_path_receives_no_segments() {
+fn another_store_at_the_same_path_receives_nothing() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let other = scratch.join("other");
     std::fs::create_dir_all(other.join("archives")).unwrap();
+    run(&server, &format!("backup enable --default --to {}", file_url(&store)));
     while_replaced(&store, &other, || {
         start(&server, "orders", "swapped");
+        run(&server, "hub create later --partitions 1");
+        refused(&server, "backup create later", "OL-6003");
         refused(&server, "backup create orders", "OL-6003");
         wait_for_problem(&server, &json!("OL-6013"));
     });
     assert!(!other.join("data").exists());
+    create(&server, "later");
     create(&server, "orders");
     server.kill();
     assert_eq!(restored(&store), ["first", "swapped"]);
+}
+
+#[test]
+fn segments_that_went_into_a_copy_of_the_store_become_a_gap() {
+    for restarts in [false, true] {
+        let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+        let copy = scratch.join("copy");
+        server.stop();
+        Program::start(Command::new("cp").arg("-a").args([&store, &copy])).succeeded();
+        while_replaced(&store, &copy, || {
+            server.restart();
+            start(&server, "orders", "in-copy");
+            create(&server, "orders");
+        });
+        if restarts {
+            server.kill_and_restart();
+        }
+        start(&server, "orders", "later");
+        create(&server, "orders");
+        assert_eq!(
+            run(&server, "backup list orders")["archives"][0]["gaps"].as_array().map(Vec::len),
+            Some(1)
+        );
+        server.kill();
+        assert_eq!(restored(&store), ["first", "in-copy", "later"]);
+    }
 }
 
 #[test]

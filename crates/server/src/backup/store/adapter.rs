@@ -67,6 +67,16 @@ impl Store for Adapter {
         self.request(read).await
     }
 
+    async fn exists(&self, path: &str) -> Result<bool, Error> {
+        let head = async {
+            match self.store.head(&self.path(path)).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(false),
+                found => found.map(|_| true),
+            }
+        };
+        self.request(head).await
+    }
+
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
         self.request(self.store.put(&self.path(path), bytes.into())).await.map(drop)
     }

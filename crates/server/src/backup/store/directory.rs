@@ -107,6 +107,10 @@ impl Store for Directory {
         self.request(object, |path, object| if_found(Root::open(path)?.read(object))).await
     }
 
+    async fn exists(&self, object: &str) -> Result<bool, Error> {
+        self.request(object, |path, object| Root::open(path)?.has(object)).await
+    }
+
     async fn put(&self, object: &str, bytes: Bytes) -> Result<(), Error> {
         self.write(object, bytes, Existing::Replace).await.map(drop)
     }
