@@ -53,7 +53,10 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     start_and_finish_some(&server);
     server.kill();
     let (segment, used) = fullest_segment(&data);
-    flip(&segment, used / 2);
+    // Zeros may be padding between frames, which no checksum covers.
+    let bytes = std::fs::read(&segment).unwrap();
+    let middle = (used / 2..).find(|at| bytes[usize::try_from(*at).unwrap()] != 0).unwrap();
+    flip(&segment, middle);
     let name = segment.file_name().expect("a segment has a name").to_string_lossy().into_owned();
     let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(1);
     assert!(said.contains(&name) && said.contains("outlast doctor"), "{said}");
@@ -61,7 +64,7 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     assert!(advice.contains(&name) && advice.contains("position"), "{advice}");
     assert!(advice.contains("outlast cluster restore"), "{advice}");
     // Inspection changed nothing, so flipping the bit back repairs the WAL.
-    flip(&segment, used / 2);
+    flip(&segment, middle);
     Server::start(&data).ask(&["status"]);
 }
 
