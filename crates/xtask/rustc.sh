@@ -5,7 +5,9 @@
 # profiles cannot tell the two copies apart, so this script does.
 case "$CARGO_PKG_NAME: $* " in
     # These tests enumerate crashes, seeds and model states.
-    outlast-replication:*/tests/* | outlast-storage:*/tests/* | outlast-engine:*/tests/*) exec "$@" ;;
-    *" --test "*) exec "$@" -Copt-level=0 ;;
+    *" crates/replication/tests/"* | *" crates/storage/tests/"* | *" crates/engine/tests/"*)
+        exec "$@" -Copt-level=s ;;
+    *" --test "*) exec "$@" -Copt-level=0 -Cdebug-assertions ;;
+    *"/examples "*) exec "$@" -Copt-level=0 ;;
     *) exec "$@" ;;
 esac

@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         [minutes] => minutes.parse().with_context(|| format!("minutes are a number, not {minutes:?}"))?,
         _ => bail!("soak takes a number of minutes and nothing else"),
     };
-    cargo(&["build", "--profile=sim", "--package", "outlast-sim"]).succeed()?;
+    cargo(&["build", "--profile=ci", "--package", "outlast-sim"]).succeed()?;
     let commit = program("git").args(&["describe", "--always", "--dirty"]).output()?;
     let (ledger, began) = (target().join(LEDGER), Instant::now());
     println!("ledger: {}", ledger.display());
@@ -62,7 +62,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 /// Runs a batch, and returns `clean` or the failed seed.
 fn seeds_of(shape: &str, from: u64, seeds: u64) -> Result<String> {
     let mut failed = None;
-    let run = program(target().join("sim/sim"))
+    let run = program(target().join("ci/sim"))
         .args(&["--from", &from.to_string(), "--seeds", &seeds.to_string(), "--cover-within", "4000"])
         .args(&shape.split(' ').collect::<Vec<_>>());
     let status = run.lines(LIMIT, |line| {

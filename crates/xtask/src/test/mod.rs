@@ -83,12 +83,19 @@ fn select(arguments: &[&str]) -> Result<Vec<&'static Section>> {
     Ok(all().filter(|section| names.is_empty() || names.contains(&section.name)).collect())
 }
 
+/// The profile that these sections need, unless they only read the sources.
+fn profile_for(chosen: &[&Section]) -> Option<build::Profile> {
+    let tests = Vec::from_iter(chosen.iter().filter(|section| !matches!(section.run, Run::Lint(_))));
+    let are_basic = tests.iter().all(|section| BASIC.iter().any(|basic| basic.name == section.name));
+    (!tests.is_empty()).then_some(if are_basic { build::DEV } else { build::OPTIMISED })
+}
+
 fn run_sections(chosen: &[&Section], is_ci: bool) -> Result<Tally> {
     let (began, mut total, mut rows) = (Instant::now(), Tally::default(), Vec::new());
     let row = |name: &str, since: Instant| format!("{name:<11} {:>5} s", since.elapsed().as_secs());
-    if chosen.iter().any(|section| !matches!(section.run, Run::Lint(_))) {
+    if let Some(profile) = profile_for(chosen) {
         println!("=== build: the server, the simulator and the tests");
-        build::tests().context("the build failed, so no test was run")?;
+        build::tests(profile).context("the build failed, so no test was run")?;
         rows.push(row("build", began));
     }
     let mut simulation =
@@ -126,10 +133,18 @@ mod tests {
 
     #[test]
     fn the_default_sections_need_no_tool_and_come_first_in_the_gate() {
-        let names = |arguments| Vec::from_iter(select(arguments).unwrap().iter().map(|it| it.name));
+        let names = |arguments: &[&str]| Vec::from_iter(select(arguments).unwrap().iter().map(|it| it.name));
         assert!(select(&[]).unwrap().iter().all(|section| section.tools.is_empty()));
         assert!(names(&["--all"]).starts_with(&names(&[])) && names(&["--all"]).contains(&"simulation"));
         assert_eq!(names(&["--all", "demo", "tidy"]), ["tidy", "demo"]);
         assert!(select(&["--al"]).is_err());
+    }
+
+    #[test]
+    fn only_the_extended_tests_need_an_optimised_build() {
+        let profile = |arguments: &[&str]| profile_for(&select(arguments).unwrap());
+        assert_eq!(profile(&[]), Some(build::DEV));
+        assert_eq!(profile(&["--all"]), Some(build::OPTIMISED));
+        assert_eq!(profile(&["tidy"]), None);
     }
 }
