@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use server::backup::BackupService;
 use server::config::Config;
 use server::health;
@@ -74,7 +75,14 @@ impl Server {
     /// Binds the addresses, starts the node, then serves calls. Binding comes first, because an unreachable server
     /// should not touch data. HTTP is served from then on, so that `/readyz` reports "not ready" while the node waits
     /// for its bootstrap peers or replays.
-    pub async fn start(config: Config, platform: Platform) -> Result<Self, Error> {
+    ///
+    /// An `async fn` is compiled in the crate that polls it. The box keeps the listeners and background tasks in this
+    /// crate, so that the binary's optimisation level does not affect them.
+    pub fn start(config: Config, platform: Platform) -> LocalBoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::bind_and_serve(config, platform))
+    }
+
+    async fn bind_and_serve(config: Config, platform: Platform) -> Result<Self, Error> {
         let listening = Listening::open(&config).await?;
         let addresses = listening.addresses();
         let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
