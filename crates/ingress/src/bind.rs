@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 
-use server::observe::codes::{self, Code};
+use runtime::observe::codes::{self, Code};
 use tokio::net::TcpListener;
 
 /// An address that could not be opened.

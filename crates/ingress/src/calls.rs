@@ -1,19 +1,19 @@
 //! A separate runtime for gRPC on a single-node deployment.
 //!
 //! There, a connection's task runs partition work inline, including the sync
-//! (`server::partition::runner::handle`). That can block the runtime's sockets, so HTTP, which must be able
+//! (`partition::runner::handle`). That can block the runtime's sockets, so HTTP, which must be able
 //! to report a stalled disk, uses another runtime. In a cluster, connection tasks never wait for the disk.
 
-use server::node::{Node, StartError};
+use node::{Node, StartError};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// The gRPC runtime; `None` uses the runtime that started the server.
 #[derive(Debug)]
-pub(crate) struct CallThreads(Option<Runtime>);
+pub struct CallThreads(Option<Runtime>);
 
 impl CallThreads {
     /// One thread per core without a runner. More would only move connections between threads.
-    pub(crate) fn of(node: &Node) -> Result<Self, StartError> {
+    pub fn of(node: &Node) -> Result<Self, StartError> {
         if node.is_one_of_several() {
             return Ok(Self(None));
         }
@@ -24,7 +24,7 @@ impl CallThreads {
         Ok(Self(Some(runtime.map_err(|error| StartError::System { what: "start a thread", error })?)))
     }
 
-    pub(crate) fn handle(&self) -> Handle {
+    pub fn handle(&self) -> Handle {
         self.0.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
     }
 }

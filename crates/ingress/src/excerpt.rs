@@ -3,7 +3,7 @@
 const ELLIPSIS: &str = " [...] ";
 
 /// Cuts the middle out of a text above `bytes_max`. An error names its subject first and its remedy last.
-pub(crate) fn excerpt(text: String, bytes_max: usize) -> String {
+pub fn excerpt(text: String, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text;
     }

@@ -1,7 +1,4 @@
-//! The client-facing protocols, which translate requests into commands and queries.
-//!
-//! [`serve`] starts a node and its listeners, [`auth`] authenticates clients, and [`grpc`] and [`http`] serve
-//! them. The `server` crate executes the commands and does not depend on this one.
+//! The gRPC listener, and what it shares with the HTTP API: binding, TLS and client authentication.
 
 use std::time::Duration;
 
@@ -11,16 +8,10 @@ use tokio::runtime::{Builder, Runtime};
 
 pub mod auth;
 pub mod bind;
-mod bootstrap;
-mod calls;
-mod excerpt;
+pub mod calls;
+pub mod excerpt;
 pub mod grpc;
-pub mod http;
-mod membership;
-pub mod serve;
-#[cfg(test)]
-mod suites;
-mod unread;
+pub mod unread;
 
 /// Builds a runtime that keeps working when the OS refuses to create more threads.
 ///
@@ -33,18 +24,18 @@ pub fn runtime(builder: &mut Builder) -> std::io::Result<Runtime> {
 }
 
 /// The id that deduplicates retries: the caller's key, scoped to the operation and its target.
-fn request_id(about: &str, key: &str) -> RequestId {
+pub fn request_id(about: &str, key: &str) -> RequestId {
     let whole = format!("{about}\n{key}");
     RequestId::of_key(key, &blake3::hash(whole.as_bytes()).to_hex())
 }
 
 /// Builds a start with this instance's original parameters. The caller must set the ids.
-fn start_like(InstanceView { name, version, input, tags, .. }: InstanceView) -> StartOrchestration {
+pub fn start_like(InstanceView { name, version, input, tags, .. }: InstanceView) -> StartOrchestration {
     StartOrchestration { name, version, input, tags, ..StartOrchestration::default() }
 }
 
 /// Reasons are always stored inline, so they must not look like payload references.
-fn as_reason(mut text: String) -> String {
+pub fn as_reason(mut text: String) -> String {
     engine::payload::without_references(&mut text);
     text
 }

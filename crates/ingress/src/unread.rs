@@ -4,7 +4,7 @@
 //! rebuilt in its turn, so this is only for read-only calls. Each connection has its own share, so a slow
 //! client delays only itself. When the budget is exhausted, connections that do not read are closed.
 //!
-//! `server::peers::downloads` bounds results in flight from partitions, and `server::dispatch` bounds work
+//! `peers::downloads` bounds results in flight from partitions, and `partition::dispatch` bounds work
 //! items.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use server::observe::codes;
+use runtime::observe::codes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -29,7 +29,7 @@ const REMIND_EVERY: Duration = Duration::from_secs(1);
 
 /// The response memory budget of one listener.
 #[derive(Debug, Clone)]
-pub(crate) struct ResponseBudget {
+pub struct ResponseBudget {
     bytes: Arc<Semaphore>,
     /// Notified while a response is waiting for budget.
     wanted: Arc<Notify>,
@@ -38,12 +38,12 @@ pub(crate) struct ResponseBudget {
 
 impl ResponseBudget {
     /// Responses up to `short_bytes_max` bypass the budget, because their count is already limited.
-    pub(crate) fn new(short_bytes_max: usize) -> Self {
+    pub fn new(short_bytes_max: usize) -> Self {
         Self { bytes: Arc::new(Semaphore::new(LISTENER_BYTES_MAX)), wanted: Arc::default(), short_bytes_max }
     }
 
     /// Creates a connection's share.
-    pub(crate) fn share(&self) -> Arc<Unread> {
+    pub fn share(&self) -> Arc<Unread> {
         let share = Arc::new(Semaphore::new(CONNECTION_BYTES_MAX as usize));
         Arc::new(Unread { room: self.clone(), share, last: AtomicU64::new(0), numbers: Mutex::default() })
     }
@@ -51,7 +51,7 @@ impl ResponseBudget {
 
 /// The unread responses of one connection.
 #[derive(Debug)]
-pub(crate) struct Unread {
+pub struct Unread {
     room: ResponseBudget,
     share: Arc<Semaphore>,
     last: AtomicU64,
@@ -64,7 +64,7 @@ type Permits = [OwnedSemaphorePermit; 2];
 
 impl Unread {
     /// Returns the result of `make` once it fits the budget, which it holds until dropped.
-    pub(crate) async fn answer<T, E, Making: Future<Output = Result<(Bytes, T), E>>>(
+    pub async fn answer<T, E, Making: Future<Output = Result<(Bytes, T), E>>>(
         self: &Arc<Self>,
         make: impl Fn() -> Making,
     ) -> Result<(Bytes, T), E> {
@@ -130,7 +130,7 @@ impl Unread {
     }
 
     /// Runs the connection until it ends, or until its unread responses block other connections.
-    pub(crate) async fn around(&self, connection: impl Future<Output = ()>) {
+    pub async fn around(&self, connection: impl Future<Output = ()>) {
         tokio::select! {
             biased;
             () = connection => {}

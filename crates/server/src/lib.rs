@@ -1,36 +1,465 @@
-//! A running node: drives the state machines from their logs, and executes their effects.
+//! Starts a node and its listeners in dependency order, and stops them in reverse.
 //!
-//! Logic that must be identical on all replicas is in `engine`, and the listeners are in `ingress`.
+//! The binary handles signals and arguments, and records the chosen addresses.
 
-pub mod accept;
-pub mod admin;
-pub mod auth;
-pub mod backup;
-pub mod config;
-pub mod dispatch;
-pub mod doctor;
-pub mod events;
-pub mod faults;
-pub mod health;
-pub mod hex;
-pub mod hosting;
+mod bootstrap;
+mod membership;
 #[cfg(test)]
-mod layering_tests;
-pub mod lists;
-pub mod node;
-pub mod observe;
-pub mod offline;
-pub mod oidc;
-pub mod otlp;
-pub mod partition;
-pub mod peers;
-pub mod recovery;
-pub mod retention;
-pub mod schedules;
-#[doc(hidden)]
-pub mod testing;
-pub mod transport;
-pub mod unattended;
-pub mod upgrade;
-pub mod values;
-pub mod webhook;
+mod node_tests;
+#[cfg(test)]
+mod suites;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use http_api::{Addresses, NodeApi};
+use ingress::auth::tls::{Certificates, Protocol};
+use ingress::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth};
+use ingress::bind::{BindError, bind, bind_if_free};
+use ingress::calls::CallThreads;
+use ingress::grpc::{self, Phase};
+use node::cluster::{Place, leases, watchdog};
+use node::credentials::Access;
+use node::queued;
+use node::{Node, Platform, StartError};
+use node::{events, retention, schedules};
+use operations::backup::BackupService;
+use operations::hosting::{self, Agent, Endpoint, Endpoints};
+use peers::Refusal;
+use runtime::config::Config;
+use runtime::health;
+use runtime::observe::codes;
+use runtime::observe::metrics::{Certificate, Metrics};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::membership::Membership;
+
+/// Why a server did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An address could not be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// The node did not come up.
+    #[error(transparent)]
+    Node(#[from] StartError),
+    /// The node could not take up its cluster membership.
+    #[error(transparent)]
+    Cluster(#[from] Refusal),
+    /// The TLS certificate is unusable.
+    #[error(transparent)]
+    Tls(Refusal),
+}
+
+/// A running node with its listeners.
+#[derive(Debug)]
+pub struct Server {
+    pub(crate) node: Arc<Node>,
+    api: Arc<NodeApi>,
+    agent: Arc<Agent>,
+    addresses: Addresses,
+    phase: watch::Sender<Phase>,
+    listeners: JoinSet<()>,
+    /// Set if the node is a cluster member.
+    membership: Option<Membership>,
+    _calls: CallThreads,
+}
+
+/// Interval between warnings that the node is exposed without authentication.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Interval between certificate expiry warnings.
+const ENDS_EVERY: Duration = Duration::from_secs(3_600);
+
+/// Interval between dispatch ticks while dispatch has a pending deadline.
+const DISPATCH_TICK: Duration = Duration::from_millis(100);
+
+impl Server {
+    /// Binds the addresses, starts the node, then serves calls. Binding comes first, because an unreachable server
+    /// should not touch data. HTTP is served from then on, so that `/readyz` reports "not ready" while the node waits
+    /// for its bootstrap peers or replays.
+    ///
+    /// An `async fn` is compiled in the crate that polls it. The box keeps the listeners and background tasks in this
+    /// crate, so that the binary's optimisation level does not affect them.
+    pub fn start(config: Config, platform: Platform) -> LocalBoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::bind_and_serve(config, platform))
+    }
+
+    async fn bind_and_serve(config: Config, platform: Platform) -> Result<Self, Error> {
+        let listening = Listening::open(&config).await?;
+        let addresses = listening.addresses();
+        let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
+        let (phase, _) = watch::channel(Phase::Serving);
+        let until = |wanted: Phase| reached(phase.subscribe(), wanted);
+        let mut listeners = JoinSet::new();
+        let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
+        let api = Arc::new(api);
+        let doors = Authenticators::new(&config, &platform, api.access())?;
+        for listener in listening.http {
+            let stopped = until(Phase::Stopped);
+            let door = doors.of(&listener, Protocol::Http);
+            let router = http_api::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
+            listeners.spawn(http_api::serve(listener.socket, router, door, stopped));
+        }
+        let mut membership = Membership::open(&config, &platform).await?;
+        let place =
+            membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
+        let node = Node::start(config, platform, metrics, place).await?;
+        // After the directory is locked, and before the location is registered.
+        node::cluster::location::store(&*node.platform().disk, node.config());
+        if let Some(membership) = &mut membership {
+            membership.begin(&node, &mut listeners, until(Phase::Stopped)).await?;
+        } else {
+            listeners.spawn(leases::run_alone(Arc::clone(&node), until(Phase::Stopped)));
+            listeners.spawn(node::follow_late_changes(Arc::clone(&node), until(Phase::Stopped)));
+        }
+        let backup = BackupService::new(Arc::clone(&node));
+        api.serve_backup(Arc::clone(&backup));
+        api.serve_node(Arc::clone(&node));
+        listeners.spawn(operations::offline::announce::run(Arc::clone(&backup), until(Phase::Stopped)));
+        listeners.spawn(operations::unattended::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(watchdog::run(Arc::clone(&node), until(Phase::Stopped)));
+        let calls = CallThreads::of(&node)?;
+        for listener in listening.grpc {
+            let door = doors.of(&listener, Protocol::Grpc);
+            let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
+            listeners.spawn_on(serving, &calls.handle());
+        }
+        listeners.spawn(node::otlp::run(Arc::clone(&node), until(Phase::Stopped)));
+        let agent = Agent::new(Arc::clone(&backup), Arc::clone(api.access()), service_endpoints(&addresses));
+        listeners.spawn(hosting::run(Arc::clone(&agent), until(Phase::Stopped)));
+        listeners.spawn(operations::faults::run(
+            Arc::clone(&backup),
+            grpc_urls(&addresses),
+            until(Phase::Draining),
+        ));
+        doors.watch(&node, &mut listeners, &phase);
+        listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
+        listeners.spawn(events::run(Arc::clone(&node), until(Phase::Stopped)));
+        listeners.spawn(schedules::run(Arc::clone(&node), until(Phase::Draining)));
+        listeners.spawn(retention::run(Arc::clone(&node), until(Phase::Draining)));
+        listeners.spawn(operations::recovery::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(operations::upgrade::run(Arc::clone(&node), until(Phase::Draining)));
+        let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
+        listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped)));
+        listeners.spawn(backup.run(until(Phase::Stopped)));
+        listeners.spawn(queued::run(Arc::clone(&node), until(Phase::Draining)));
+        let (told, stopped) = (Arc::clone(&node), until(Phase::Stopped));
+        listeners.spawn(repeat(ENDS_EVERY, stopped, move || warn_ends(&told)));
+        if let Some(open) = health::open_to_others(node.config()) {
+            let stopped = until(Phase::Stopped);
+            listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
+        }
+        Ok(Self { node, api, agent, addresses, phase, listeners, membership, _calls: calls })
+    }
+
+    /// The node behind the listeners.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Whether all listeners require authentication and no credential exists, so that none can be created
+    /// here. One could still be created through another node.
+    pub async fn locks_everybody_out(&self) -> bool {
+        let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded().contains(address));
+        let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
+        is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
+    }
+
+    /// Where gRPC is served; the addresses of `grpc.listen_tls` come last.
+    pub fn grpc(&self) -> &[SocketAddr] {
+        &self.addresses.grpc
+    }
+
+    /// Where HTTP is served; the addresses of `http.listen_tls` come last.
+    pub fn http(&self) -> &[SocketAddr] {
+        &self.addresses.http
+    }
+
+    /// The gRPC and HTTP addresses that require TLS and authentication.
+    pub fn guarded(&self) -> &[SocketAddr] {
+        &self.addresses.guarded
+    }
+
+    /// The address of the peer listener, if the node is a cluster member.
+    pub fn peers(&self) -> Option<SocketAddr> {
+        self.membership.as_ref().and_then(Membership::listens)
+    }
+
+    /// Returns the panic message once a server task has crashed. The caller must stop the node, which would
+    /// otherwise report ready while no longer reconciling or accepting connections.
+    pub async fn broken(&mut self) -> String {
+        while let Some(ended) = self.listeners.join_next().await {
+            if let Err(why) = ended {
+                return why.to_string();
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// A timeout for [`Self::stop`], which blocks while the disk hangs. It allows two drain timeouts, for work and for
+    /// connections, plus several operations on a nearly stalled disk.
+    pub fn stops_within(&self) -> Duration {
+        let config = self.node.config();
+        // Hosted services get one more.
+        (2 + u32::from(config.hosting.enabled)) * config.node.drain_timeout + 6 * config.storage.stall_after
+    }
+
+    /// Disconnects workers, finishes calls in flight and stops. All acknowledged writes are on disk.
+    pub async fn stop(mut self) -> Result<(), storage::Error> {
+        self.agent.shut_down().await;
+        self.api.drain();
+        self.phase.send_replace(Phase::Draining);
+        let patience = self.node.config().node.drain_timeout;
+        let drained = async {
+            while self.node.busy() {
+                tokio::time::sleep(DISPATCH_TICK).await;
+            }
+        };
+        if tokio::time::timeout(patience, drained).await.is_err() {
+            tracing::warn!(
+                code = codes::DRAIN_TIMED_OUT.id,
+                "drain timeout expired with calls still in flight"
+            );
+        }
+        self.node.hand_over().await;
+        self.phase.send_replace(Phase::Stopped);
+        let ended = async { while self.listeners.join_next().await.is_some() {} };
+        if tokio::time::timeout(patience, ended).await.is_err() {
+            self.listeners.shutdown().await;
+        }
+        if let Some(membership) = &self.membership {
+            membership.stop().await;
+        }
+        self.node.stop().await
+    }
+}
+
+/// Hosted services use the first listener of each protocol.
+fn service_endpoints(addresses: &Addresses) -> Endpoints {
+    let endpoint =
+        |address: &SocketAddr| Endpoint { address: *address, is_tls: addresses.guarded.contains(address) };
+    Endpoints { grpc: addresses.grpc.first().map(endpoint), http: addresses.http.first().map(endpoint) }
+}
+
+/// Interval for checking the certificate files.
+const RELOAD_EVERY: Duration = Duration::from_secs(5);
+
+/// The authenticators of all listeners; `None` if no authentication is required.
+struct Authenticators {
+    guarded: Option<[Arc<Authenticator>; 2]>,
+}
+
+impl Authenticators {
+    fn new(config: &Config, platform: &Platform, access: &Arc<Access>) -> Result<Self, Error> {
+        let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
+        let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
+        let certificates = certificates.transpose().map_err(Error::Tls)?.map(Arc::new);
+        if let Some(provider) = runtime::oidc::Provider::new(&config.oidc, &platform.disk) {
+            access.oidc.get_or_init(|| provider);
+        }
+        let failures = Arc::default();
+        let guarded = certificates.map(|certificates| {
+            [Protocol::Grpc, Protocol::Http].map(|protocol| {
+                Arc::new(Authenticator {
+                    protocol,
+                    access: Arc::clone(access),
+                    certificates: Arc::clone(&certificates),
+                    failures: Arc::clone(&failures),
+                    newcomers: Arc::default(),
+                    clock: Arc::clone(&platform.clock),
+                    patience: HANDSHAKE_MAX,
+                })
+            })
+        });
+        Ok(Self { guarded })
+    }
+
+    fn of(&self, listener: &Listener, protocol: Protocol) -> ListenerAuth {
+        let authenticators = self.guarded.iter().flatten();
+        let authenticator = authenticators
+            .filter(|_| listener.is_guarded)
+            .find(|authenticator| authenticator.protocol == protocol);
+        authenticator
+            .map_or(ListenerAuth::Open, |authenticator| ListenerAuth::Proof(Arc::clone(authenticator)))
+    }
+
+    /// Keeps certificates and credentials up to date, if any listener uses them.
+    fn watch(self, node: &Arc<Node>, tasks: &mut JoinSet<()>, phase: &watch::Sender<Phase>) {
+        let Some([authenticator, _]) = self.guarded else { return };
+        let certificates = Arc::clone(&authenticator.certificates);
+        let stopped = reached(phase.subscribe(), Phase::Stopped);
+        let metrics = Arc::clone(node.metrics());
+        tasks.spawn(repeat(RELOAD_EVERY, stopped, move || {
+            certificates.reload();
+            metrics.certificates.ends(Certificate::Clients, certificates.ends());
+        }));
+        let (access, stopped) =
+            (Arc::clone(&authenticator.access), reached(phase.subscribe(), Phase::Stopped));
+        tasks.spawn(async move {
+            let Some(provider) = access.oidc.get() else { return stopped.await };
+            tokio::select! {
+                biased;
+                () = stopped => {}
+                () = provider.follow_keys() => {}
+            }
+        });
+        let (node, stopped) = (Arc::clone(node), reached(phase.subscribe(), Phase::Stopped));
+        tasks.spawn(async move { authenticator.access.follow(&node, stopped).await });
+    }
+}
+
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    /// Whether it requires TLS and authentication. The address is no guide: an open listener may differ only in an
+    /// OS-assigned port.
+    is_guarded: bool,
+}
+
+impl Listener {
+    fn address(&self) -> Option<SocketAddr> {
+        self.socket.local_addr().ok()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Listening {
+    grpc: Vec<Listener>,
+    http: Vec<Listener>,
+}
+
+impl Listening {
+    async fn open(config: &Config) -> Result<Self, BindError> {
+        let mut listening = Self::default();
+        for address in &config.grpc.listen {
+            let socket = bind(*address, "grpc.listen").await?;
+            listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+        }
+        for address in &config.grpc.listen_if_free {
+            if let Some(socket) = bind_if_free(*address, "grpc.listen_if_free").await {
+                listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+            }
+        }
+        for address in &config.guarded.grpc {
+            let socket = bind(*address, "grpc.listen_tls").await?;
+            listening.grpc.push(Listener { socket, is_guarded: true });
+        }
+        for address in &config.http.listen {
+            let socket = bind(*address, "http.listen").await?;
+            listening.http.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+        }
+        for address in &config.guarded.http {
+            let socket = bind(*address, "http.listen_tls").await?;
+            listening.http.push(Listener { socket, is_guarded: true });
+        }
+        Ok(listening)
+    }
+
+    /// The bound addresses, including OS-assigned ports.
+    fn addresses(&self) -> Addresses {
+        let of = |listeners: &[Listener]| listeners.iter().filter_map(Listener::address).collect();
+        Addresses { grpc: of(&self.grpc), http: of(&self.http), guarded: self.guarded() }
+    }
+
+    fn guarded(&self) -> Vec<SocketAddr> {
+        let all = self.grpc.iter().chain(&self.http);
+        all.filter(|listener| listener.is_guarded).filter_map(Listener::address).collect()
+    }
+}
+
+/// Idle timeout for a request message. Clients send it immediately, and even a slow link delivers part of it.
+const MESSAGE_WAIT: Duration = Duration::from_secs(30);
+/// Matches the node's limit on bytes in flight to partitions.
+const ARRIVING_BYTES_MAX: usize = 256 << 20;
+
+async fn serve_grpc(
+    node: Arc<Node>,
+    listener: TcpListener,
+    phase: watch::Receiver<Phase>,
+    door: ListenerAuth,
+) {
+    let settings = &node.config().grpc;
+    let options = grpc::Options {
+        message_bytes_max: settings.message_bytes_max,
+        keepalive: settings.keepalive,
+        message_wait: MESSAGE_WAIT,
+        arriving_bytes_max: ARRIVING_BYTES_MAX,
+        reflection: settings.reflection,
+    };
+    if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
+        tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has stopped");
+    }
+}
+
+fn grpc_urls(addresses: &Addresses) -> Vec<String> {
+    let scheme = |address: &SocketAddr| if addresses.guarded.contains(address) { "https" } else { "http" };
+    addresses.grpc.iter().map(|address| format!("{}://{address}", scheme(address))).collect()
+}
+
+fn warn_open(addresses: &str) {
+    tracing::warn!(
+        code = codes::INSECURE.id,
+        addresses,
+        "this node is reachable from other machines without TLS or authentication"
+    );
+}
+
+fn warn_ends(node: &Node) {
+    for soon in health::ending(node.metrics(), node.platform().clock.wall()) {
+        tracing::warn!(code = soon.code.id, "{}", soon.detail);
+    }
+}
+
+/// Calls `say` periodically until `stop`.
+async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl FnMut()) {
+    let mut interval = tokio::time::interval(every);
+    let mut stop = std::pin::pin!(stop);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut stop => return,
+            _ = interval.tick() => say(),
+        }
+    }
+}
+
+/// Returns once the server is at `phase` or beyond.
+async fn reached(mut phases: watch::Receiver<Phase>, phase: Phase) {
+    // The sender is dropped only with the server.
+    drop(phases.wait_for(|now| *now >= phase).await.map(drop));
+}
+
+/// Ticks dispatch while an item has a deadline, such as a redelivery backoff or a slow turn.
+async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
+    let ticking = async {
+        let alarm = node.gateway().alarm();
+        loop {
+            alarm.notified().await;
+            tokio::time::sleep(DISPATCH_TICK).await;
+            node.gateway().catch_up();
+            let now = node.platform().clock.monotonic();
+            for hub in node.open_hub_list() {
+                match hub.dispatch().due() {
+                    Some(due) if due <= now => hub.dispatch().tick(now),
+                    Some(_) => alarm.notify_one(),
+                    None => {}
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = reached(phases, Phase::Stopped) => {}
+        () = ticking => {}
+    }
+}
+
+#[cfg(test)]
+mod access_tests;
+#[cfg(test)]
+mod tests;

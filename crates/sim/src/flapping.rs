@@ -12,10 +12,10 @@ use engine::catalog::{
 use engine::id::{HubId, LogId};
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
+use node::cluster::leases::follow::{Finding, Hold, OwnerWatch, Poll, fail_over};
+use node::cluster::leases::steps;
+use partition::dispatch::Sighting;
 use platform::fault::SimEntropy;
-use server::dispatch::Sighting;
-use server::node::cluster::leases::follow::{Finding, Hold, OwnerWatch, Poll, fail_over};
-use server::node::cluster::leases::steps;
 
 use crate::checkers::following::Following;
 use crate::checkers::reference::in_memory;

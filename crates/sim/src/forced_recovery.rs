@@ -65,7 +65,7 @@ fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
         world.marks.reach("doubt ended by a person");
         let disk = world.stop_for_its_disk(node);
         Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options())
-            .and_then(|(log, found)| server::doctor::end_doubt_in(log, &found))
+            .and_then(|(log, found)| node::doctor::end_doubt_in(log, &found))
             .map_err(|error| broken(&error))?;
         disk.restart(Restart::PowerCut);
     }

@@ -61,7 +61,7 @@ pub fn all() -> Vec<Mutant> {
     all.extend(of("archive", archive::mutants::ALL));
     all.extend(of("archive", archive::mutants::LINKS));
     all.extend(of("control", control::mutants::ALL));
-    all.extend(of("server", server::partition::mutants::ALL));
+    all.extend(of("server", partition::mutants::ALL));
     all
 }
 
@@ -204,7 +204,7 @@ pub fn set(mutant: Option<Mutant>) {
     replication::mutants::set(of("replication"));
     archive::mutants::set(of("archive"));
     control::mutants::set(of("control"));
-    server::partition::mutants::set(of("server"));
+    partition::mutants::set(of("server"));
 }
 
 /// Does nothing, because this build has no seeded bugs.

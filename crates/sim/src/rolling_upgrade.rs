@@ -29,7 +29,7 @@ const NEW: &str = "new";
 const FAULTS_UNTIL: u64 = 300;
 const DEADLINE: u64 = 2_000;
 
-/// The steps of `server::upgrade::agent`.
+/// The steps of `operations::upgrade::agent`.
 enum Agent {
     Idle,
     Announced(Progress),

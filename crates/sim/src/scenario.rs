@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use engine::id::PartitionId;
+use partition::core::Partition;
+use partition::messages::Event;
+use partition::replica::{ASIDE_TICKS, Pace};
 use platform::fault::Restart;
 use replication::testing::{Cluster as Groups, Faults as Troubled};
 use replication::{Membership, ReplicaId};
-use server::partition::core::Partition;
-use server::partition::messages::Event;
-use server::partition::replica::{ASIDE_TICKS, Pace};
 
 use crate::backup;
 use crate::checkers;

@@ -11,10 +11,10 @@ use engine::partition::command::{
 };
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{ActivityTask, Turn};
+use partition::dispatch::Item;
+use partition::messages::Unavailable;
 use platform::fault::SimEntropy;
 use prost::Message as _;
-use server::dispatch::Item;
-use server::partition::messages::Unavailable;
 
 use crate::checkers::histories::Given;
 use crate::cluster::World;

@@ -15,7 +15,7 @@ pub(crate) fn run(crates: &[String]) -> Result<()> {
         _ => crates.iter().fold(cargo(&["test"]), |run, name| run.args(&["--package", name])),
     };
     let tests = tests.args(&["--quiet", "--tests"]);
-    if crates.is_empty() || crates.iter().any(|name| name == "outlast-ingress") {
+    if crates.is_empty() || crates.iter().any(|name| name == "outlast-http-api") {
         // Other tests read the embedded OpenAPI documents, so these must be written and compiled in first.
         let derive = crate::test::build::workspace("test").args(&[
             "--quiet",

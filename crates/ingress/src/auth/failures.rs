@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use server::auth::unauthenticated::network;
+use runtime::auth::unauthenticated::network;
 
 /// Delay of the first failure. It doubles with each further one.
 const FIRST: Duration = Duration::from_millis(20);

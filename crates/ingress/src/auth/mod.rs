@@ -14,11 +14,11 @@ use std::time::Duration;
 use engine::catalog::CredentialView;
 use engine::time::Timestamp;
 use http::{HeaderMap, header};
+use node::credentials::{Access, AuthError};
+use partition::clock::timestamp;
 use platform::Clock;
+use runtime::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use server::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};
-use server::node::credentials::{Access, AuthError};
-use server::partition::clock::timestamp;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -66,7 +66,7 @@ pub struct Authenticator {
 impl Authenticator {
     /// Performs the TLS handshake. `None` if it fails, times out, or the address has too many unauthenticated
     /// connections.
-    pub(crate) async fn receive(
+    pub async fn receive(
         self: Arc<Self>,
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Arc<ClientConnection>)> {
@@ -91,7 +91,7 @@ impl Authenticator {
     }
 
     /// Returns when the credential expires or is revoked. Used to end long-lived calls.
-    pub(crate) async fn until_over(&self, credential: &CredentialView) {
+    pub async fn until_over(&self, credential: &CredentialView) {
         let Some(expires) = credential.expires else { return self.access.until_revoked(credential).await };
         let left = expires.since(self.now());
         drop(tokio::time::timeout(left, self.access.until_revoked(credential)).await);
@@ -105,7 +105,7 @@ impl Authenticator {
 /// The authentication state of one client connection.
 #[derive(Debug)]
 pub struct ClientConnection {
-    pub(crate) authenticator: Arc<Authenticator>,
+    pub authenticator: Arc<Authenticator>,
     pub(super) address: IpAddr,
     /// The client's certificate chain, leaf first; empty if it presented none.
     chain: Vec<CertificateDer<'static>>,
@@ -117,7 +117,7 @@ pub struct ClientConnection {
 
 impl ClientConnection {
     /// Authenticates a call. Failures are delayed.
-    pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
+    pub async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let mut found = self.look(headers);
         if matches!(found, Err(AuthError::Unknown)) {
             // The credential may have just been created through another node.
@@ -144,7 +144,7 @@ impl ClientConnection {
     }
 
     /// Rechecks an already authenticated call, without waiting.
-    pub(crate) fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
+    pub fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let Authenticator { access, .. } = &*self.authenticator;
         match (headers.get(header::AUTHORIZATION), self.chain.first()) {
             (Some(said), _) => {
@@ -166,7 +166,7 @@ impl ClientConnection {
 
     /// Serves the connection. Closes it if the client does not authenticate in time, since it occupies a
     /// slot, or if the CA of its certificate is no longer trusted.
-    pub(crate) async fn stay(&self, connection: impl Future<Output = ()>) {
+    pub async fn stay(&self, connection: impl Future<Output = ()>) {
         let (connection, distrusted) = (pin!(connection), pin!(self.until_distrusted()));
         let mut connection = futures_util::future::select(connection, distrusted);
         let has_ended =

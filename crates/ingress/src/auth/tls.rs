@@ -8,17 +8,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use peers::Refusal;
+use peers::identity::validity::end_of;
+use peers::net::Wall;
 use platform::{Clock, Disk, Mode};
+use runtime::config;
+use runtime::observe::codes;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use server::config;
-use server::observe::codes;
-use server::peers::Refusal;
-use server::peers::identity::validity::end_of;
-use server::peers::net::Wall;
 use tokio::sync::watch;
 
 /// Maximum size of a certificate or key file.
@@ -129,7 +129,7 @@ impl Certificates {
     }
 
     /// The TLS configuration for a new connection.
-    pub(crate) fn offered(&self, protocol: Protocol) -> Arc<ServerConfig> {
+    pub fn offered(&self, protocol: Protocol) -> Arc<ServerConfig> {
         let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(match protocol {
             Protocol::Grpc => &now.offered.grpc,

@@ -9,12 +9,12 @@ use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
 use hyper::body::Incoming;
+use node::credentials::AuthError;
+use node::{HUB_DEFAULT, Hub};
 use prost::Message;
-use server::auth::{Action, Principal, Resource, authorize};
-use server::hex;
-use server::node::credentials::AuthError;
-use server::node::{HUB_DEFAULT, Hub};
-use server::observe::codes;
+use runtime::auth::{Action, Principal, Resource, authorize};
+use runtime::hex;
+use runtime::observe::codes;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 

@@ -10,7 +10,7 @@ use engine::limits;
 use engine::partition::command::Moment;
 use engine::payload::has_mark;
 use engine::time::Timestamp;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::status::invalid;

@@ -4,8 +4,8 @@ use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use flate2::write::{MultiGzDecoder, ZlibDecoder};
-use server::observe::codes;
-use server::partition::messages::Unavailable;
+use partition::messages::Unavailable;
+use runtime::observe::codes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};

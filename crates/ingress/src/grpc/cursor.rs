@@ -6,9 +6,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use engine::id::{InstanceId, PartitionId};
 use engine::time::Timestamp;
+use node::lists::Place;
 use prost::Message;
-use server::lists::Place;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::status;

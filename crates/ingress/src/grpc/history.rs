@@ -14,10 +14,10 @@ use futures_util::stream::{iter, unfold};
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use node::Hub;
 use outlast_proto::durable_task as proto;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use server::node::Hub;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -148,9 +148,10 @@ fn chunks(events: impl Iterator<Item = RecordedEvent>) -> Vec<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use engine::event::{EventKind, EventRaised, HistoryEvent};
     use prost::Message;
+
+    use super::*;
 
     fn recorded(name: &str, bytes: usize) -> RecordedEvent {
         let kind = EventKind::EventRaised(EventRaised { name: name.into(), input: Some("x".repeat(bytes)) });

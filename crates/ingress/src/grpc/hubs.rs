@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use engine::catalog::{Approval, Lock};
 use engine::time::Timestamp;
+use node::{HubError, Node};
 use outlast_proto::durable_task as proto;
-use server::auth::{Action, Resource};
-use server::node::{HubError, Node};
-use server::observe::codes;
-use server::partition::clock::timestamp;
+use partition::clock::timestamp;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::call::Call;
@@ -108,7 +108,7 @@ pub(super) async fn delete(
 #[cfg(test)]
 mod tests {
     use engine::catalog::Refusal;
-    use server::partition::messages::Unavailable;
+    use partition::messages::Unavailable;
 
     use super::*;
 

@@ -14,12 +14,12 @@ use engine::partition::command::{
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::InstanceView;
 use outlast_proto::durable_task as proto;
+use partition::messages::Unavailable;
+use partition::watch::Until;
+use peers::bulk;
 use proto::OrchestrationStatus as Status;
-use server::config::IdReusePolicy;
-use server::observe::codes;
-use server::partition::messages::Unavailable;
-use server::partition::watch::Until;
-use server::peers::bulk;
+use runtime::config::IdReusePolicy;
+use runtime::observe::codes;
 use tonic::Status as Failure;
 
 use super::call::Call;
@@ -324,7 +324,7 @@ async fn end_at_once(call: &Call, id: &str, reason: Option<String>) -> Result<bo
 
 #[cfg(test)]
 mod tests {
-    use server::config::{Loader, Profile};
+    use runtime::config::{Loader, Profile};
 
     use super::*;
 

@@ -36,5 +36,4 @@ mod workers;
 mod tests;
 
 pub use self::serve::{Error, Options, Phase, serve};
-#[cfg(test)]
-pub(crate) use rpc::Rpc;
+pub use rpc::Rpc;

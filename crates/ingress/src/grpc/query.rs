@@ -1,4 +1,4 @@
-//! Client calls for many instances: list, list by completion time and purge. Paging is in `server::lists`.
+//! Client calls for many instances: list, list by completion time and purge. Paging is in `node::lists`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
+use node::Hub;
+use node::access::audit_event;
+use node::lists::{self, Detail, Place};
+use node::queued::QueueRequest;
 use outlast_proto::durable_task as proto;
-use server::lists::{self, Detail, Place};
-use server::node::Hub;
-use server::node::access::audit_event;
-use server::node::queued::QueueRequest;
-use server::observe::codes;
-use server::peers::bulk;
+use peers::bulk;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::call::Call;

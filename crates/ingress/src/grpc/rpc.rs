@@ -3,19 +3,19 @@
 //! Only methods in this table are served. A test compares it with the protobuf file.
 
 use prometheus_client::metrics::counter::Counter;
-use server::auth::Action;
-use server::observe::metrics::RequestMetrics;
+use runtime::auth::Action;
+use runtime::observe::metrics::RequestMetrics;
 
 macro_rules! calls {
     ($($name:ident $action:ident,)*) => {
         /// A method of the service.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Rpc {
+        pub enum Rpc {
             $($name,)*
         }
 
         impl Rpc {
-            pub(crate) const ALL: &'static [Self] = &[$(Self::$name,)*];
+            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// Looks up a method by name.
             pub(super) fn parse(name: &str) -> Option<Self> {
@@ -25,14 +25,14 @@ macro_rules! calls {
                 }
             }
 
-            pub(crate) fn name(self) -> &'static str {
+            pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
                 }
             }
 
             /// The permission that the method requires.
-            pub(crate) fn action(self) -> Action {
+            pub fn action(self) -> Action {
                 match self {
                     $(Self::$name => Action::$action,)*
                 }
@@ -89,9 +89,10 @@ impl Handled {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
     use prost::Message;
+
+    use super::*;
 
     #[test]
     fn every_protobuf_method_is_listed_with_its_permission() {

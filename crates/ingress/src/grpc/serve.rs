@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use node::Node;
 use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
-use server::node::Node;
-use server::observe::codes;
+use runtime::observe::codes;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, watch};
 use tonic::service::{Routes, RoutesBuilder};

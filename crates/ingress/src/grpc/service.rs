@@ -14,7 +14,7 @@ use http::{Method, Request as HttpRequest, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use prost::Message;
-use server::observe::codes;
+use runtime::observe::codes;
 use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::codec::{EncodeBody, SingleMessageCompressionOverride};

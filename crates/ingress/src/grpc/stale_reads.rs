@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
-use server::config::{Kind, Value};
-use server::observe::codes;
-use server::partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
+use partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
+use runtime::config::{Kind, Value};
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::call::Call;

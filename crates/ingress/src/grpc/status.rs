@@ -6,13 +6,13 @@
 
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::effect::Refusal;
-use server::dispatch::Invalid;
-use server::node::HubError;
-use server::node::access::barred;
-use server::node::credentials::AuthError;
-use server::observe::codes;
-use server::oidc::TokenError;
-use server::partition::messages::Unavailable;
+use node::HubError;
+use node::access::barred;
+use node::credentials::AuthError;
+use partition::dispatch::Invalid;
+use partition::messages::Unavailable;
+use runtime::observe::codes;
+use runtime::oidc::TokenError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 

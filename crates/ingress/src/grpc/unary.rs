@@ -12,10 +12,10 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming};
+use partition::messages::Unavailable;
 use prost::Message;
-use server::auth::Action;
-use server::observe::codes;
-use server::partition::messages::Unavailable;
+use runtime::auth::Action;
+use runtime::observe::codes;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
@@ -329,9 +329,10 @@ impl Body for AnswerBody {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use outlast_proto::durable_task::CompleteTaskResponse;
     use outlast_proto::durable_task::PurgeInstancesResponse;
+
+    use super::*;
 
     const BYTES_MAX: usize = 64;
 

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cli::net::Net;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -15,7 +16,6 @@ use crate::cluster::{Cluster, ORDERS, Reached, Shop, orders_at};
 use crate::namespaces::host::Host;
 use crate::program::{Program, python};
 use crate::server::Settings;
-use outlast::net::Net;
 
 /// The peer port in the emulated network.
 const PEERS: u16 = 4003;

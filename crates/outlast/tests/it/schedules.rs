@@ -1,6 +1,6 @@
 //! Schedules as an operator sees them: ticks across kills, every verb, refusals that name the field.
 //!
-//! Most tests need no worker, because a started instance can be listed. `server::schedules` tests tick times and missed
+//! Most tests need no worker, because a started instance can be listed. `node::schedules` tests tick times and missed
 //! ticks.
 
 use std::collections::BTreeSet;

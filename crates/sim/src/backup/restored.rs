@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use engine::catalog::backup::RestoreJob;
 use engine::partition::maintenance::{FROZEN_RESTORED, Operation};
+use partition::dispatch::Owner;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
-use server::dispatch::Owner;
 
 use super::readers::read_table;
 use super::tasks::Run;

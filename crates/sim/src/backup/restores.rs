@@ -1,6 +1,6 @@
 //! An operator who starts, moves and cancels restores, and founders that crash while they stage them.
 //!
-//! The founders model `server::backup::restore::runner`. The job's transitions and the staging are production code.
+//! The founders model `operations::backup::restore::runner`. The job's transitions and the staging are production code.
 
 use std::sync::Arc;
 

@@ -12,9 +12,9 @@ use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
+use partition::maintenance::MaintenanceStatus;
+use partition::messages::{Outcome, Query, QueryResult, Request, Settled, Unavailable};
 use platform::fault::SimEntropy;
-use server::partition::maintenance::MaintenanceStatus;
-use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled, Unavailable};
 
 use super::store::SimStore;
 use crate::checkers::backup::Violation::ArchiveIsCommitted;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use engine::id::{LeaseEpoch, PartitionId};
-use server::dispatch::Owner;
+use partition::dispatch::Owner;
 
 use crate::violation::{Violation, require};
 

@@ -12,9 +12,9 @@ use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{self, Channel, Maintenance, Operation};
 use engine::partition::view;
 use engine::rows::{Key, Needs, Range, WorkingSet};
+use partition::messages::Perform;
 use prost::Message;
 use replication::testing::memory_log::proposed;
-use server::partition::messages::Perform;
 use storage::GroupLog;
 
 use super::backup::Violation::FrozenHasNoEffects;

@@ -2,9 +2,9 @@
 //! leader entries and fires no timers.
 
 use engine::partition::command::Command;
+use partition::core::Partition;
+use partition::messages::{Event, Perform, Request};
 use replication::Role;
-use server::partition::core::Partition;
-use server::partition::messages::{Event, Perform, Request};
 
 use crate::violation::{Violation, require};
 

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use engine::id::PartitionId;
+use partition::core::Halt;
+use partition::messages::{Event, LogOutput, StoreOutput};
 use replication::SyncLevel;
-use server::partition::core::Halt;
-use server::partition::messages::{Event, LogOutput, StoreOutput};
 use storage::{Durability, Tables};
 
 use super::World;

@@ -5,8 +5,8 @@
 
 use engine::id::PartitionId;
 use engine::partition::command::{AcknowledgeMessages, Command};
-use server::dispatch::{Ended, Work};
-use server::partition::messages::{Event, Perform, Request};
+use partition::dispatch::{Ended, Work};
+use partition::messages::{Event, Perform, Request};
 
 use super::World;
 use super::process::CATALOG;

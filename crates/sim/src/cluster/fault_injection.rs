@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use engine::id::{NodeId, PartitionId};
+use partition::messages::Event;
 use platform::fault::Restart;
-use server::partition::messages::Event;
 
 use super::World;
 use super::process::{LOG, node_id};

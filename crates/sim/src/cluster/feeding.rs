@@ -8,13 +8,13 @@ use engine::id::PartitionId;
 use engine::partition::view::InstancesFilter;
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
+use partition::core::Partition;
+use partition::messages::{Event, Outputs};
+use partition::replica::freshness::{AsOf, Whole};
+use partition::replica::{MembersWanted, Pace};
 use platform::Clock;
 use platform::fault::Restart;
 use replication::{Group, ReplicaId, Role};
-use server::partition::core::Partition;
-use server::partition::messages::{Event, Outputs};
-use server::partition::replica::freshness::{AsOf, Whole};
-use server::partition::replica::{MembersWanted, Pace};
 
 use super::World;
 use super::node::{EPOCH_SECONDS, Node};

@@ -5,9 +5,9 @@
 
 use engine::id::PartitionId;
 use engine::partition::command::{Command, RaiseEpoch};
-use server::dispatch::Owner;
-use server::dispatch::Work;
-use server::partition::messages::{Event, Request};
+use partition::dispatch::Owner;
+use partition::dispatch::Work;
+use partition::messages::{Event, Request};
 
 use super::World;
 use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};

@@ -26,9 +26,9 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::id::{LeaseEpoch, PartitionId};
+use partition::dispatch::Owner;
+use partition::messages::Settled;
 use platform::fault::SimEntropy;
-use server::dispatch::Owner;
-use server::partition::messages::Settled;
 
 pub(crate) use self::feeding::group_on;
 use self::network::Network;

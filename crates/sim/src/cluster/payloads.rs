@@ -8,8 +8,8 @@ use std::time::Duration;
 use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::view;
-use server::partition::messages::Request;
-use server::partition::payloads::{Apart, take_out};
+use partition::messages::Request;
+use partition::payloads::{Apart, take_out};
 
 use super::World;
 use super::queue::{Asker, MS, Micros, SimEvent};

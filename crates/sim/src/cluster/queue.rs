@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::id::PartitionId;
 use engine::serving::seed::Grant;
-use server::dispatch::Work;
-use server::partition::messages::{Event, Query, Request, Settled, StoreOutput};
+use partition::dispatch::Work;
+use partition::messages::{Event, Query, Request, Settled, StoreOutput};
 use storage::Tables;
 
 use super::snapshots::Carried;

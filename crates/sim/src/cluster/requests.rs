@@ -2,7 +2,7 @@
 //! replies.
 
 use engine::id::PartitionId;
-use server::partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
+use partition::messages::{Event, Outcome, Query, Request, Settled, Ticket};
 
 use super::World;
 use super::queue::{Asker, MS, ProcessId, SimEvent};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::id::PartitionId;
+use partition::core::Halt;
+use partition::messages::Event;
 use platform::fault::Restart;
 use replication::ReplicaId;
-use server::partition::core::Halt;
-use server::partition::messages::Event;
 use storage::tables::snapshot::{self, SnapshotWriter, Totals};
 use storage::{Applied, Error, Tables};
 

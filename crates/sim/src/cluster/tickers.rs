@@ -7,8 +7,8 @@ use engine::partition::schedules::command::{CatchUp, Overlap, PutSchedule, Spec}
 use engine::partition::schedules::{ScheduleView, schedule};
 use engine::partition::view;
 use engine::time::Timestamp;
-use server::partition::messages::{Event, Query, QueryResult, Request, Settled};
-use server::schedules::plan::{self, Previous};
+use node::schedules::plan::{self, Previous};
+use partition::messages::{Event, Query, QueryResult, Request, Settled};
 
 use super::World;
 use super::node::EPOCH_SECONDS;

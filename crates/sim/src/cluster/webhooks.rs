@@ -11,9 +11,9 @@ use engine::partition::command::Command;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{ConfigureFeed, ResendEvents};
 use engine::partition::feed::{FeedStatus, LifecycleEvent, dead_letters};
-use server::events::sender::{Step, Terms, WebhookSender};
-use server::partition::messages::{Event, Query, QueryResult, Request, Settled, Ticket};
-use server::webhook::post::Outcome;
+use node::events::sender::{Step, Terms, WebhookSender};
+use partition::messages::{Event, Query, QueryResult, Request, Settled, Ticket};
+use runtime::webhook::post::Outcome;
 
 use super::World;
 use super::process::HostedReplica;

@@ -13,9 +13,9 @@ use control::replicas::replica_nodes;
 use control::{Action, Event, Layout};
 use engine::catalog::{self, PlacementView};
 use engine::id::{NodeId, PartitionId};
-use server::node::cluster::node_lease::seeds;
-use server::partition::messages::{self, Query, QueryResult, Request};
-use server::partition::replica::MembersWanted;
+use node::cluster::node_lease::seeds;
+use partition::messages::{self, Query, QueryResult, Request};
+use partition::replica::MembersWanted;
 
 use super::local_state::SimulatedNode;
 use super::{Asked, Call, group, partition_of};

@@ -1,4 +1,4 @@
-//! Drives the app lease decisions of `server::node::cluster::leases`: informs replicas, moves leaders to the owner's
+//! Drives the app lease decisions of `node::cluster::leases`: informs replicas, moves leaders to the owner's
 //! site, and advances moves on the catalog leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +10,12 @@ use engine::id::{LeaseEpoch, NodeId, PartitionId};
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
+use node::cluster::leader_balance::Around;
+use node::cluster::leases::sites::SiteView;
+use node::cluster::leases::steps::{self, Known, Raised, Step};
+use partition::dispatch::Owner;
+use partition::messages::{Event, Query, Request};
 use platform::clock::Clock as _;
-use server::dispatch::Owner;
-use server::node::cluster::leader_balance::Around;
-use server::node::cluster::leases::sites::SiteView;
-use server::node::cluster::leases::steps::{self, Known, Raised, Step};
-use server::partition::messages::{Event, Query, Request};
 
 use super::{Asked, Call, group, partition_of};
 use crate::cluster::World;

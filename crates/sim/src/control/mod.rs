@@ -37,8 +37,8 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
-use server::node::cluster::leases::steps::Watch;
-use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled};
+use node::cluster::leases::steps::Watch;
+use partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 use storage::GroupKey;
 
 use self::leases::Raising;

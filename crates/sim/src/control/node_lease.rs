@@ -6,8 +6,8 @@ use std::time::Duration;
 use engine::id::NodeId;
 use engine::serving::lease::Heard;
 use engine::serving::seed::{Grant, Seed};
+use partition::serving::now;
 use platform::Clock as _;
-use server::partition::serving::now;
 
 use crate::cluster::World;
 use crate::cluster::process::node_id;

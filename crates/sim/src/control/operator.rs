@@ -13,9 +13,9 @@ use engine::catalog::{
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
+use node::cluster::leases::steps;
+use partition::messages::{Outcome, Request, Settled};
 use replication::ReplicaId;
-use server::node::cluster::leases::steps;
-use server::partition::messages::{Outcome, Request, Settled};
 
 use super::leases::site;
 use crate::cluster::World;

@@ -7,8 +7,8 @@ use control::placer::{has_settled, move_command};
 use engine::catalog::placement::{Move, Why};
 use engine::catalog::{self, NodeState, NodeView};
 use engine::id::{NodeId, PartitionId};
+use partition::messages::Request;
 use replication::{Membership, ReplicaId};
-use server::partition::messages::Request;
 
 use super::{Call, group};
 use crate::cluster::World;

@@ -5,12 +5,12 @@
 use bytes::Bytes;
 use control::repair::ReplicaFault;
 use engine::id::PartitionId;
+use node::cluster::corrupt_replicas::{blank_spec, clear};
+use node::cluster::scrubber::{Found, scrub};
+use partition::core::Halt;
+use partition::messages::Event;
 use replication::LogId;
-use server::node::cluster::corrupt_replicas::{blank_spec, clear};
-use server::node::cluster::scrubber::{Found, scrub};
-use server::partition::core::Halt;
-use server::partition::messages::Event;
-use server::transport::frame::Raft;
+use runtime::transport::frame::Raft;
 use storage::GroupKey;
 
 use super::group;

@@ -6,8 +6,8 @@ use control::Layout;
 use control::placer::{has_settled, moves};
 use engine::catalog::{self, Lease, NodeView};
 use engine::id::PartitionId;
-use server::dispatch::Owner;
-use server::node::cluster::node_lease::seeds;
+use node::cluster::node_lease::seeds;
+use partition::dispatch::Owner;
 
 use super::group;
 use crate::cluster::World;

@@ -15,9 +15,9 @@ use std::time::Duration;
 use archive::link::{Controller, LinkStore, Member, Record, Request, State};
 use archive::{Bucket, Error};
 use engine::catalog::backup::{BACKUP_SINCE, BackupConfig, LinkConfig};
+use partition::link_gate::LinkGate;
 use platform::Clock;
 use platform::fault::{SimClock, SimEntropy};
-use server::partition::link_gate::LinkGate;
 
 use self::host::{Connection, SimHost};
 use self::world::{Hub, PARTITIONS, Partition, World};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use archive::link::{Record, Transfer};
-use server::partition::link_gate::LinkGate;
+use partition::link_gate::LinkGate;
 
 use crate::cluster::queue::Micros;
 use crate::marks::Marks;

@@ -9,7 +9,7 @@ use engine::id::{Lineage, NodeId, PartitionId};
 use engine::serving::Lineages;
 use engine::serving::lease::{Heard, Lease};
 use engine::serving::seed::Seed;
-use server::partition::messages::Event;
+use partition::messages::Event;
 
 use super::cluster::{CATALOG_GROUP, Cluster, Fate, NODES, SEEDS, index_of, nodes_of};
 use crate::checkers::recovery::Violation::OneLineageAcknowledges;

@@ -1,4 +1,4 @@
-//! Opens, seals and quarantines the replicas of one process, like `server::node::cluster::sealing`.
+//! Opens, seals and quarantines the replicas of one process, like `node::cluster::sealing`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use control::replicas::{ReplicaSpec, replica_nodes};
 use engine::catalog::{PlacementView, WITNESSES_FROM};
 use engine::id::{Lineage, PartitionId};
 use engine::recovery::{Condition, Evidence};
+use node::cluster::seal_files::SealFiles;
+use partition::messages::Event;
 use platform::fault::SimDisk;
 use replication::ReplicaId;
-use server::node::cluster::seal_files::SealFiles;
-use server::partition::messages::Event;
 
 use super::cluster::{Cluster, Fate};
 use crate::backup::tasks::until;

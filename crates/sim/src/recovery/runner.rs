@@ -1,4 +1,4 @@
-//! Executes the tasks of recovery jobs, like `server::recovery::runner`. The tasks, the job's transitions, the seal
+//! Executes the tasks of recovery jobs, like `operations::recovery::runner`. The tasks, the job's transitions, the seal
 //! files and the staging are production code.
 
 use std::collections::BTreeMap;

@@ -15,8 +15,8 @@ use engine::partition::command::{
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntityView, InstanceView};
 use engine::time::Timestamp;
+use partition::messages::{Outcome, Query, QueryResult, Settled, Unavailable};
 use platform::fault::SimEntropy;
-use server::partition::messages::{Outcome, Query, QueryResult, Settled, Unavailable};
 
 use super::scripts::{self, ClientOp, Script};
 use crate::cluster::World;

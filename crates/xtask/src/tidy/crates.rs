@@ -6,48 +6,40 @@ use serde_json::Value;
 
 use super::Repository;
 
-/// Each crate, and the workspace crates it may use outside tests. Names omit the prefix `outlast-`.
+/// Each crate, and the workspace crates it may use outside tests, along with all that those may use.
+/// Names omit the prefix `outlast-`.
 const TABLE: &[(&str, &[&str])] = &[
     ("engine", &[]),
     ("platform", &[]),
     ("proto", &[]),
     ("storage", &["platform"]),
-    ("replication", &["platform", "storage"]),
+    ("replication", &["storage"]),
     ("api", &[]),
     ("explorer", &["api"]),
-    ("control", &["engine", "platform", "replication", "storage"]),
-    ("archive", &["engine", "platform", "replication", "storage"]),
+    ("control", &["engine", "replication"]),
+    ("archive", &["engine", "replication"]),
     ("route-macros", &[]),
     ("sdk-macros", &[]),
     ("sdk", &["proto", "sdk-macros"]),
-    ("server", &["api", "archive", "control", "engine", "platform", "proto", "replication", "storage"]),
-    (
-        "ingress",
-        &[
-            "api",
-            "archive",
-            "control",
-            "engine",
-            "explorer",
-            "platform",
-            "proto",
-            "route-macros",
-            "server",
-            "storage",
-        ],
-    ),
-    ("outlast", &["api", "explorer", "ingress", "platform", "sdk", "server"]),
-    (
-        "sim",
-        &["archive", "control", "engine", "platform", "proto", "replication", "sdk", "server", "storage"],
-    ),
+    ("runtime", &["api", "archive", "control", "proto"]),
+    ("partition", &["runtime"]),
+    ("peers", &["partition"]),
+    ("node", &["peers"]),
+    ("operations", &["node"]),
+    ("ingress", &["node"]),
+    ("http-api", &["explorer", "ingress", "operations", "route-macros"]),
+    ("server", &["http-api"]),
+    ("cli", &["explorer", "operations", "sdk"]),
+    ("outlast", &["cli", "server"]),
+    ("sim", &["operations"]),
     ("xtask", &[]),
 ];
 /// Banned from the engine's transitive dependencies, so that it has no runtime, randomness or I/O.
 const ENGINE_WITHOUT: &[&str] = &["tokio", "rand", "rand_core", "getrandom", "raft", "redb", "mio", "rustix"];
 const ENGINE_DIRECT_MAX: usize = 3;
 /// Dependencies that one crate alone may name: no type of theirs goes further.
-const OWNERS: &[(&str, &str)] = &[("raft", "replication"), ("redb", "storage"), ("object_store", "server")];
+const OWNERS: &[(&str, &str)] =
+    &[("raft", "replication"), ("redb", "storage"), ("object_store", "operations")];
 /// Generated code is not held to our lints.
 const WITHOUT_LINTS: &str = "outlast-proto";
 
@@ -82,11 +74,16 @@ pub(super) fn direct(repository: &Repository) -> Vec<Direct> {
     found
 }
 
+fn may_use(from: &str, to: &str) -> bool {
+    let allowed = TABLE.iter().filter(|(name, _)| *name == from);
+    allowed.flat_map(|(_, below)| *below).any(|below| *below == to || may_use(below, to))
+}
+
 pub(super) fn check_table(repository: &Repository) -> Vec<String> {
     let table: BTreeMap<&str, &[&str]> = TABLE.iter().copied().collect();
     let mut found = Vec::new();
     for Direct { from, to, .. } in direct(repository).iter().filter(|direct| direct.ours && !direct.dev) {
-        if !table.get(from.as_str()).is_some_and(|allowed| allowed.contains(&to.as_str())) {
+        if !may_use(from, to) {
             found.push(format!("{from} → {to}: not in the table"));
         }
     }

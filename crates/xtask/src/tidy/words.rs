@@ -27,7 +27,7 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/outlast/tests/sdk/", "*", "programs for the published SDKs speak those SDKs' words"),
     ("crates/ingress/src/grpc/workers/dapr/", "workflow", "Dapr's term, in its dialect"),
     ("crates/ingress/src/grpc/service.rs", "workflow", "Dapr's method names"),
-    ("crates/server/src/observe/codes/request.rs", "workflow", "an error for Dapr's users"),
+    ("crates/runtime/src/observe/codes/request.rs", "workflow", "an error for Dapr's users"),
     ("crates/outlast/examples/bench/python/temporal.py", "workflow", "Temporal's API"),
     ("crates/outlast/examples/bench/compare/temporal.rs", "journal", "a SQLite pragma"),
     ("crates/outlast/tests/stores/", "*", "names of third-party packages"),

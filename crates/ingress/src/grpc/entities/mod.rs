@@ -8,11 +8,11 @@ use engine::limits::NAME_BYTES_MAX;
 use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, SignalEntity};
 use engine::partition::effect::Reply;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, EntityView, LockedEntity};
+use node::Hub;
+use node::lists::{self, States};
 use outlast_proto::durable_task as proto;
-use server::lists::{self, States};
-use server::node::Hub;
-use server::observe::codes;
-use server::peers::bulk;
+use peers::bulk;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::call::Call;

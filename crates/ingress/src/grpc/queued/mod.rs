@@ -1,13 +1,13 @@
 //! The `outlast-when-unreachable` metadata entry: queues a write if no leader is reachable.
 //!
 //! It applies to calls that change one instance or signal an entity. They get their usual response, with the queued
-//! write's number in the `outlast-queued` metadata. The queue is in `server::node::queued`.
+//! write's number in the `outlast-queued` metadata. The queue is in `node::queued`.
 
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
-use server::node::queued::{QueueRequest, Trouble};
-use server::observe::codes;
+use node::queued::{QueueRequest, Trouble};
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::call::{Call, metadata_value};

@@ -1,7 +1,7 @@
 //! Tests that an unusable worker response fails or redelivers its work item and affects no other work.
 
 use engine::limits::{VALUE_BYTES_MAX, WORK_ITEM_BYTES_MAX};
-use server::peers::gateway::Gateway;
+use peers::gateway::Gateway;
 
 use super::*;
 

@@ -261,7 +261,7 @@ async fn sticky_worker_gets_only_new_events_unless_it_requests_the_history() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn message_over_the_memory_budget_closes_the_stream_and_redelivers_its_work() {
     let options = Options { arriving_bytes_max: 1 << 20, ..OPTIONS };
-    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
+    let bench = Bench::with(peers::gateway::Gateway::alone(""), options).await;
     let answer = async |worker: &mut Lister, bytes| {
         let answer =
             proto::ActivityResponse { result: Some("x".repeat(bytes)), ..result(&worker.next().await.1) };
@@ -311,7 +311,7 @@ async fn stream_stalled_mid_message_is_closed_and_its_work_redelivered() {
     use tonic::client::GrpcService as _;
 
     let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
-    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
+    let bench = Bench::with(peers::gateway::Gateway::alone(""), options).await;
     let opening = unary::framed(&FromWorker { opening: Some(everything()), ..Default::default() });
     let (say, mut said) = mpsc::channel(2);
     say.send(opening.clone()).await.expect("there is room");

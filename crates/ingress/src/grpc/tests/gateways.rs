@@ -5,14 +5,14 @@
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::{Command, CompleteActivity};
 use engine::partition::effect::{Refusal, Reply};
-use server::dispatch::Work;
-use server::node::HubError;
-use server::node::queued::{self, Ended, WriteStatus};
-use server::partition::messages::{self, Outcome, Unavailable};
-use server::partition::payloads;
-use server::peers::gateway::Gateway;
-use server::peers::route::Answered;
-use server::testing::cable::Cable;
+use node::HubError;
+use node::queued::{self, Ended, WriteStatus};
+use partition::dispatch::Work;
+use partition::messages::{self, Outcome, Unavailable};
+use partition::payloads;
+use peers::gateway::Gateway;
+use peers::route::Answered;
+use runtime::testing::cable::Cable;
 
 use super::*;
 

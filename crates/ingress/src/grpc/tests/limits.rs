@@ -2,9 +2,10 @@
 //!
 //! Field limits are tested in `check`, and turn limits in `workers::turn`.
 
-use super::*;
 use engine::limits::{INSTANCE_ID_CHARS_MAX, NAME_BYTES_MAX, TAGS_MAX, VALUE_BYTES_MAX};
 use outlast_proto::codec::Codec;
+
+use super::*;
 
 fn start(id: &str) -> proto::CreateInstanceRequest {
     proto::CreateInstanceRequest { instance_id: id.into(), name: "n".into(), ..Default::default() }
@@ -327,7 +328,7 @@ async fn half_open(channel: Channel, path: &'static str) -> Status {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_stalled_calls_time_out_without_blocking_others() {
     let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
-    let bench = Bench::with(server::peers::gateway::Gateway::alone(""), options).await;
+    let bench = Bench::with(peers::gateway::Gateway::alone(""), options).await;
     let mut silent = tokio::task::JoinSet::new();
     for path in ["/TaskHubSidecarService/StartInstance", "/TaskHubSidecarService/GetWorkItems"] {
         (0..5_000).for_each(|_| drop(silent.spawn(half_open(bench.channel.clone(), path))));

@@ -25,10 +25,10 @@ mod other_apps;
 mod payloads;
 mod whole;
 
-use server::config::{Loader, Profile};
-use server::node::cluster::{Place, reconciler};
-use server::node::{Node, Platform};
-use server::observe::metrics::Metrics;
+use node::cluster::{Place, reconciler};
+use node::{Node, Platform};
+use runtime::config::{Loader, Profile};
+use runtime::observe::metrics::Metrics;
 
 use super::*;
 use crate::auth::ListenerAuth;
@@ -57,15 +57,15 @@ struct Bench {
 
 impl Bench {
     async fn new() -> Self {
-        Self::among(server::peers::gateway::Gateway::alone("")).await
+        Self::among(peers::gateway::Gateway::alone("")).await
     }
 
     /// Starts a node that peers reach through `gateway`.
-    async fn among(gateway: Arc<server::peers::gateway::Gateway>) -> Self {
+    async fn among(gateway: Arc<peers::gateway::Gateway>) -> Self {
         Self::with(gateway, OPTIONS).await
     }
 
-    async fn with(gateway: Arc<server::peers::gateway::Gateway>, options: Options) -> Self {
+    async fn with(gateway: Arc<peers::gateway::Gateway>, options: Options) -> Self {
         let config = Loader::new(Profile::Dev)
             .flag("--data", "node.data_dir", "/data")
             .flag("--partitions", "hubs.partitions", "2")

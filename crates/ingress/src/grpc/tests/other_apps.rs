@@ -1,9 +1,9 @@
 //! Tests workers of non-owner apps after a hub is handed over to an app.
 
 use engine::catalog::{Command, Lease, LeasePolicy, MoveLease, OtherApps, SetLeasePolicy};
-use server::node::Hub;
-use server::node::cluster::leases;
-use server::observe::codes;
+use node::Hub;
+use node::cluster::leases;
+use runtime::observe::codes;
 
 use super::*;
 

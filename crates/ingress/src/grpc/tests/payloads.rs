@@ -2,11 +2,12 @@
 //!
 //! The `outlast` crate tests values of several MiB with the published SDKs.
 
-use super::*;
 use engine::id::InstanceId;
 use engine::limits::PAYLOAD_BYTES_MIN;
 use engine::partition::view::Waiting;
 use outlast_proto::durable_task::history_event::EventType;
+
+use super::*;
 
 fn large(letter: &str, bytes: usize) -> Option<String> {
     Some(letter.repeat(bytes))
@@ -128,7 +129,7 @@ async fn values_exceeding_the_work_item_limit_block_the_instance_with_a_reason()
     let hub = bench.node.hub("default").await.expect("the hub");
     let id = InstanceId::parse("a").expect("an id");
     let reason = loop {
-        let watch = hub.watch(&id, server::partition::watch::Until::Changed);
+        let watch = hub.watch(&id, partition::watch::Until::Changed);
         let view = hub.instance(&id, false).await.expect("an answer").expect("it exists");
         if let Waiting::Stuck { reason } = view.waiting {
             break reason;

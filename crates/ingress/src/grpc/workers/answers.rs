@@ -7,13 +7,13 @@ use engine::id::InstanceId;
 use engine::limits::{TURN_BYTES_MAX, VALUE_BYTES_MAX};
 use engine::partition::command::{ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn};
 use engine::partition::effect::{Refusal, Reply};
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::{Invalid, Task, Token};
+use partition::messages::Unavailable;
 use prost::Message;
-use server::config::IdReusePolicy;
-use server::dispatch::{Invalid, Task, Token};
-use server::node::Hub;
-use server::observe::codes;
-use server::partition::messages::Unavailable;
+use runtime::config::IdReusePolicy;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::parts::{Joined, PartOf, Parts};

@@ -13,15 +13,15 @@ use engine::partition::command::{
     Command, CompleteEntityBatch, EntityOperation, OperationAction, OperationActionKind, OperationResult,
     StartDetached,
 };
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::{Task, Token};
 use prost::Message;
 use proto::operation_action::OperationActionType;
 use proto::operation_result::ResultType;
-use server::config::IdReusePolicy;
-use server::dispatch::{Task, Token};
-use server::hex;
-use server::node::Hub;
-use server::observe::codes;
+use runtime::config::IdReusePolicy;
+use runtime::hex;
+use runtime::observe::codes;
 use tonic::Status;
 
 use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
@@ -255,8 +255,9 @@ fn invalid(message: String) -> FailureDetails {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use engine::limits::VALUE_BYTES_MAX;
+
+    use super::*;
 
     fn success(result: &str) -> proto::OperationResult {
         let result = Some(result.to_owned());

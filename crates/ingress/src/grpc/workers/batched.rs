@@ -14,12 +14,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream::{BoxStream, FuturesUnordered, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
+use node::Hub;
 use outlast_proto::worker::{Refusal, ToWorker};
+use partition::messages::Unavailable;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use server::node::Hub;
-use server::observe::codes;
-use server::partition::messages::Unavailable;
+use runtime::observe::codes;
 use tokio_stream::Stream;
 use tonic::Status;
 
@@ -55,7 +55,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, St
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
     let shared = Arc::clone(&call.shared);
-    let items = stream::open(call, opening, keeps, Some(server::dispatch::ITEM_BYTES_MAX)).await?;
+    let items = stream::open(call, opening, keeps, Some(partition::dispatch::ITEM_BYTES_MAX)).await?;
     let answering = FuturesUnordered::new();
     let work = Arc::new(Mutex::new(Work {
         items,

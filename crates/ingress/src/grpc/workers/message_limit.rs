@@ -12,7 +12,7 @@ use prost::Message as _;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use crate::grpc::rpc::Rpc;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use engine::event::{EventKind, HistoryEvent};
 use outlast_proto::durable_task as proto;
 use prost::Message;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::Status;
 
 use crate::grpc::call::Call;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::{Lease, Party};
+use node::Hub;
+use node::events::lease::tell_of_refused;
+use partition::dispatch::{Worker, WorkerAdmission};
 use platform::Clock;
-use server::dispatch::{Worker, WorkerAdmission};
-use server::events::lease::tell_of_refused;
-use server::node::Hub;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use crate::grpc::status;

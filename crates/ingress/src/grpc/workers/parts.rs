@@ -10,8 +10,8 @@ use std::sync::{Mutex, PoisonError};
 use engine::event::OrchestrationTraceContext;
 use engine::id::{Epoch, HubId};
 use engine::limits::TURN_BYTES_MAX;
+use partition::dispatch::{HandOutId, Work};
 use prost::Message as _;
-use server::dispatch::{HandOutId, Work};
 
 use super::message_limit;
 use super::wire::TurnAnswer;
@@ -192,9 +192,10 @@ impl Pending {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use engine::event::Action;
     use engine::id::InstanceId;
+
+    use super::*;
 
     fn of(hand_out: u64) -> PartOf {
         let instance = InstanceId::parse("a").expect("an id");

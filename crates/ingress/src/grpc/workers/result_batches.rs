@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use engine::id::PartitionId;
 use futures_util::future::BoxFuture;
+use node::{Hub, SmallResult};
 use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::worker::Refusal;
-use server::dispatch::Token;
-use server::node::{Hub, SmallResult};
+use partition::dispatch::Token;
 use tonic::Status;
 
 use super::answers::{self, Checked};

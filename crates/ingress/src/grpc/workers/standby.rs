@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use node::HubError;
 use outlast_proto::durable_task as proto;
-use server::auth::Resource;
-use server::node::HubError;
+use runtime::auth::Resource;
 use tonic::Status;
 
 use super::dapr::work_items::DaprWorker;

@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::limits::NAME_BYTES_MAX;
 use outlast_proto::{Keep, durable_task as proto};
-use server::dispatch::{Filter, Names, Past, PerKind, Worker};
-use server::observe::codes;
-use server::peers::work::Items;
+use partition::dispatch::{Filter, Names, Past, PerKind, Worker};
+use peers::work::Items;
+use runtime::observe::codes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_stream::Stream;
@@ -260,8 +260,9 @@ fn is_ping_due(quiet_looks: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use prost::Message;
+
+    use super::*;
 
     #[test]
     fn the_ping_is_a_health_ping() {
@@ -309,7 +310,7 @@ mod tests {
         let filters = proto::WorkItemFilters { entities: vec![counter], ..Default::default() };
         let filter = filter(filters).expect("a filter");
         let id = engine::id::EntityId::parse("@Counter@a").expect("an id");
-        assert!(filter.accepts(server::dispatch::Kind::Batch, id.name(), ""));
+        assert!(filter.accepts(partition::dispatch::Kind::Batch, id.name(), ""));
     }
 
     #[test]

@@ -7,9 +7,9 @@
 use bytes::Bytes;
 use engine::id::InstanceId;
 use hyper::body::Incoming;
+use node::Hub;
 use outlast_proto::durable_task::CompleteTaskResponse;
-use server::node::Hub;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::message_limit::first_field;

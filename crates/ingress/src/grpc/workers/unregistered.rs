@@ -5,12 +5,12 @@
 //! orchestrations, Java 1.5 instead throws a null pointer exception at a known place outside user code.
 
 use engine::event::{ActionKind, CompleteOrchestration};
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::{Kind, NAME_UNSAID, Token};
 use proto::OrchestrationStatus;
 use proto::operation_result::ResultType;
-use server::dispatch::{Kind, NAME_UNSAID, Token};
-use server::node::Hub;
-use server::observe::codes;
+use runtime::observe::codes;
 
 use super::wire::{ActivityAnswer, TurnAnswer};
 

@@ -21,8 +21,8 @@ use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::feed::command::LeasePlace;
 use engine::partition::feed::{self, LifecycleEvent};
+use partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 use platform::fault::SimEntropy;
-use server::partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 
 use crate::cluster::World;
 use crate::cluster::process::Setup;

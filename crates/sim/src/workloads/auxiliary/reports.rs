@@ -4,7 +4,7 @@
 
 use engine::catalog;
 use engine::catalog::health::{About, Kind, Report, TTL_MAX};
-use server::partition::messages::{Query, Request};
+use partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;

@@ -14,7 +14,7 @@ use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Rewind, S
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use engine::partition::view::{Finished, InstanceView};
 use engine::time::Timestamp;
-use server::partition::messages::{Query, Request};
+use partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;

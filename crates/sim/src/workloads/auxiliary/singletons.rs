@@ -10,7 +10,7 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::singletons::{HoldSingleton, Singleton};
 use engine::time::Timestamp;
-use server::partition::messages::{Query, Request};
+use partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;

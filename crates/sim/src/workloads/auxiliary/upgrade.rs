@@ -7,10 +7,10 @@
 use engine::catalog::EDITION;
 use engine::id::PartitionId;
 use engine::partition::command::{Command, Entry, Purge, PurgeFilter};
+use partition::messages::{LogOutput, Request};
 use prost::Message as _;
 use replication::testing::memory_log::proposed;
-use server::partition::messages::{LogOutput, Request};
-use server::transport::edition::Agreed;
+use runtime::transport::edition::Agreed;
 use storage::Record;
 
 use super::AuxiliaryOp;

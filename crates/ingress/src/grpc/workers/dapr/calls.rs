@@ -6,9 +6,9 @@ use bytes::Bytes;
 use engine::event::kind_in;
 use engine::id::InstanceId;
 use engine::partition::effect::Refusal;
+use node::Hub;
 use outlast_proto::durable_task as proto;
-use server::node::Hub;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use crate::grpc::call::Call;

@@ -2,7 +2,7 @@
 
 use outlast_proto::durable_task as proto;
 use prost::Message as _;
-use server::observe::codes;
+use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::{DAPR_CAPABILITY, check_router, content_of, delimited, fields, turns};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use engine::event::{CodeVersion, ScheduleTask};
 use prost::Message as _;
-use server::observe::codes;
+use runtime::observe::codes;
 
 use super::{EXECUTION_ID_TAG, check_router, content_of, delimited, fields};
 use crate::grpc::workers::turn;

@@ -1,12 +1,12 @@
 //! Adapts the work item stream to a Dapr worker.
 
 use bytes::Bytes;
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::NAME_UNSAID;
+use peers::work::token_of;
 use prost::Message as _;
 use proto::work_item::Request;
-use server::dispatch::NAME_UNSAID;
-use server::node::Hub;
-use server::peers::work::token_of;
 
 use super::{DAPR_CAPABILITY, EXECUTION_ID_TAG, content_of, delimited};
 use crate::grpc::call::Call;

@@ -18,8 +18,8 @@ use prost::Message;
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
 };
+use runtime::observe::rfc3339;
 use serde::Deserialize;
-use server::observe::rfc3339;
 
 /// Event names. A scheduled request appends its due time, which its data also contains.
 const REQUEST: &str = "op";

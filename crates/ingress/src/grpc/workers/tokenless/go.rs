@@ -15,14 +15,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::event::{Action, ActionKind};
 use engine::id::EntityId;
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::Task;
+use peers::work::token_of;
 use prost::Message;
 use proto::OrchestrationStatus;
 use proto::history_event::EventType;
 use proto::work_item::Request as Work;
-use server::dispatch::Task;
-use server::node::Hub;
-use server::peers::work::token_of;
 
 use super::is_token;
 use crate::grpc::call::Call;

@@ -17,13 +17,13 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::event::TimerFired;
 use engine::time::Timestamp;
+use node::Hub;
 use outlast_proto::durable_task as proto;
+use partition::dispatch::{NAME_UNSAID, Task, Worker};
+use peers::work::token_of;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use proto::work_item::Request;
-use server::dispatch::{NAME_UNSAID, Task, Worker};
-use server::node::Hub;
-use server::peers::work::token_of;
 use tonic::Status;
 
 use crate::grpc::call::Call;

@@ -9,8 +9,8 @@ pub(super) mod java;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use server::dispatch::{Invalid, Worker};
-use server::node::Hub;
+use node::Hub;
+use partition::dispatch::{Invalid, Worker};
 
 use self::go::Go;
 use self::java::Java;

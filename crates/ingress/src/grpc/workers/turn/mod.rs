@@ -17,7 +17,7 @@ use engine::limits::{
 use engine::payload::{has_mark, without_references};
 use outlast_proto::durable_task::OrchestrationStatus;
 use prost::Message;
-use server::observe::codes;
+use runtime::observe::codes;
 
 use super::dotnet;
 use super::wire::TurnAnswer;

@@ -1,0 +1,56 @@
+//! Duration arguments.
+//!
+//! They use the parser of the server's settings, and also accept a bare number of seconds.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// Units for the bounds of [`parse_within`], in milliseconds.
+pub(crate) const SECOND: u64 = 1_000;
+pub(crate) const MINUTE: u64 = 60 * SECOND;
+pub(crate) const HOUR: u64 = 60 * MINUTE;
+pub(crate) const DAY: u64 = 24 * HOUR;
+
+/// Parses a duration such as `30`, `500ms`, `30s`, `5m`, `2h` or `7d`.
+pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    parse_within(text, 0..=u64::MAX)
+}
+
+pub(crate) fn parse_within(text: &str, millis: RangeInclusive<u64>) -> Result<Duration, String> {
+    let (min, max) = millis.into_inner();
+    let why = match runtime::values::duration::parse_or_seconds(text) {
+        Ok(duration) if duration < Duration::from_millis(min) => "is too small",
+        Ok(duration) if duration > Duration::from_millis(max) => "is too large",
+        Ok(duration) => return Ok(duration),
+        Err(why) => why,
+    };
+    Err(format!("`{text}` {why}"))
+}
+
+/// Parses a duration for an API field in whole seconds, rounding up.
+pub(crate) fn seconds(text: &str) -> Result<u32, String> {
+    u32::try_from(parse(text)?.as_millis().div_ceil(1_000)).map_err(|_| format!("`{text}` is too large"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_has_a_unit_or_is_in_seconds() {
+        let cases = [
+            ("30", 30 * SECOND),
+            ("0", 0),
+            ("500ms", 500),
+            ("5 m", 5 * MINUTE),
+            ("2h", 2 * HOUR),
+            ("7d", 7 * DAY),
+        ];
+        for (text, millis) in cases {
+            assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+        for wrong in ["", "s", "3x", "-1", "99999999999999999999", "99999999999999999h"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

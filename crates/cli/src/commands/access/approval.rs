@@ -1,0 +1,53 @@
+//! `outlast approval`: two-person approval.
+//!
+//! There is no request command. The first attempt at an operation creates the request, and the requester
+//! repeats the operation once it is approved.
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::args::Global;
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, cell, column};
+
+/// Subcommands of `outlast approval`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Approval {
+    /// List approval requests
+    List,
+    /// Approve another user's request
+    #[command(alias = "give")]
+    Approve {
+        /// Request number
+        number: u64,
+    },
+}
+
+const COLUMNS: &[Column<api::Approval>] = &[
+    column("NUMBER", |it, _| cell::plain(&it.number)),
+    column("REQUESTED BY", |it, _| cell::plain(&it.by)),
+    column("OPERATION", |it, _| cell::plain(&it.verb)),
+    column("TARGET", |it, _| cell::plain(&it.on)),
+    column("DETAIL", |it, _| super::detail(&it.verb, &it.detail)),
+    column("EXPIRES", |it, look| cell::time(&it.expires_at, look)),
+    column("APPROVED BY", |it, _| cell::plain(&it.approved_by)),
+];
+
+impl Approval {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let client = Client::of(global);
+        match self {
+            Self::List => {
+                let list = client.send(api::list_approvals()).await?;
+                output::show_list(&list, "approvals", &list.approvals, COLUMNS, global)
+            }
+            Self::Approve { number } => {
+                client.send(api::approve(number)).await?;
+                output::print_done(&json!({ "schema": 1, "number": number }), global)?;
+                global.hint("approved; the requester must now run the command again");
+                Ok(Exit::Done)
+            }
+        }
+    }
+}

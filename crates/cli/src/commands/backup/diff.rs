@@ -1,0 +1,98 @@
+//! `outlast backup diff`.
+
+use clap::Args;
+use serde::Serialize;
+
+use super::source::Source;
+use super::{print_report, progress};
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, Look, cell, column};
+
+/// Arguments of `outlast backup diff`.
+#[derive(Debug, Args)]
+pub(crate) struct Diff {
+    /// Task hub name
+    #[arg(value_name = "HUB")]
+    name: String,
+    #[command(flatten)]
+    source: Source,
+    /// Compare with this task hub [default: the same hub]
+    #[arg(long, value_name = "HUB")]
+    against_hub: Option<String>,
+    /// Compare with this restore point, which may be "latest" [default: the live state]
+    #[arg(long, value_name = "TIME")]
+    against_at: Option<String>,
+    /// How many instances and how many entities to name, up to 1000 [default: 20]
+    #[arg(long, value_name = "COUNT")]
+    samples: Option<usize>,
+}
+
+const COLUMNS: &[Column<api::Difference>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("BEFORE", |it, _| side(it.before.as_deref())),
+    column("AFTER", |it, _| side(it.after.as_deref())),
+];
+
+pub(crate) fn side(summary: Option<&str>) -> String {
+    cell::plain(&summary.unwrap_or("(absent)"))
+}
+
+/// An indented table of the samples out of `count` items.
+pub(crate) fn sample_table<T: Clone + Serialize>(samples: &[T], count: u64, columns: &[Column<T>]) -> String {
+    if samples.is_empty() {
+        return String::new();
+    }
+    let rows = Vec::from_iter(samples.iter().cloned().map(Document::new));
+    let look = Look { form: Form::Table, is_utc: true, now: None };
+    let mut table = output::format_list(&serde_json::Value::Null, &rows, columns, &look);
+    let more = count.saturating_sub(samples.len() as u64);
+    table.extend((more > 0).then(|| format!("… and {more} more")));
+    table.lines().flat_map(|line| ["  ", line, "\n"]).collect()
+}
+
+/// The latest restore point may also hold writes from after its time.
+fn point(requested: Option<&str>, at: &str) -> String {
+    match requested {
+        None | Some("latest") => format!("at its latest restore point, complete up to {at}"),
+        Some(_) => format!("at {at}"),
+    }
+}
+
+impl Diff {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { name, source, against_hub, against_at, samples } = self;
+        let request = api::DiffRequest { source: source.body(), against_hub, against_at, samples };
+        let start = api::diff_backup(&name, &request);
+        let result = progress::run_task(&Client::of(global).dry_if(true), start, "comparing", global).await?;
+        let diff = progress::part(&result, "diff", result.diff.as_ref())?;
+        let before = point(request.source.at.as_deref(), &diff.point.at);
+        let after = diff
+            .against_at
+            .as_ref()
+            .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
+        let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
+        let collections = diff.collections.as_ref().map(|found| ("collections", found));
+        for (kind, found) in
+            [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections)
+        {
+            let api::Differences { unchanged, added, removed, changed, samples } = found;
+            let count = removed + changed + added;
+            text += &format!(
+                "\n{kind}: {removed} removed, {changed} changed, {added} added, {unchanged} unchanged\n"
+            );
+            text += &sample_table(samples, count, COLUMNS);
+            if global.output == Form::Ids {
+                output::print(&String::from_iter(samples.iter().map(|it| cell::plain(&it.id) + "\n")))?;
+                if count > samples.len() as u64 {
+                    global.hint(&format!(
+                        "listed {} of {count} {kind} that differ; see --samples",
+                        samples.len()
+                    ));
+                }
+            }
+        }
+        print_report(&text, &diff.json, global).map(|()| Exit::Done)
+    }
+}

@@ -1,0 +1,131 @@
+//! `outlast backup`: continuous backup. The commands that restore are in `restore`.
+
+mod config;
+pub(crate) mod diff;
+pub(crate) mod progress;
+pub(super) mod replay;
+pub(crate) mod source;
+mod status;
+
+use clap::Subcommand;
+
+use self::source::{Location, Source};
+use super::restore::jobs;
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, cell, column, id_column, wide};
+
+/// Subcommands of `outlast backup`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Backup {
+    /// Back up a task hub continuously to a directory or an object store
+    Enable(config::Enable),
+    /// Stop backing up a task hub. Its archive stays in the store
+    Disable(config::Disable),
+    /// Wait until everything acknowledged so far is restorable, and print the restore point
+    Create {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        /// Also upload a new snapshot, so that a restore needs no older objects
+        #[arg(long)]
+        snapshot: bool,
+    },
+    /// List the time ranges that can be restored, and the gaps between them
+    List {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        #[command(flatten)]
+        location: Location,
+    },
+    /// Show the current RPO, the last verification, freezes and problems
+    Status {
+        /// Task hub name [default: all hubs]
+        #[arg(value_name = "HUB")]
+        name: Option<String>,
+    },
+    /// Restore a backup into scratch files on the server and check it
+    Verify {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Compare a restore point with the live hub, another restore point or another hub
+    Diff(diff::Diff),
+    /// Resubmit archived client commands, such as those that a restore rolled back
+    Replay(replay::Replay),
+    /// List running restores and the receipts of recent ones
+    Restores {
+        /// Show this restore in full
+        id: Option<u32>,
+    },
+    /// Cancel a running restore. A hub that it was to replace is thawed
+    Cancel {
+        /// Restore id, from `outlast backup restores`
+        id: u32,
+    },
+}
+
+const POINT: &[Column<api::RestorePoint>] = &[
+    column("HUB", |it, _| cell::plain(&it.hub)),
+    column("RESTORE POINT", |it, _| cell::plain(&it.at)),
+    column("LOCATION", |it, _| cell::plain(&it.url)),
+    column("ARCHIVE", |it, _| cell::plain(&it.archive)),
+    wide("LOG INDEXES", |it, _| cell::list(&it.indexes)),
+    id_column(|it, _| cell::plain(&it.at)),
+];
+
+impl Backup {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        match self {
+            Self::Enable(enable) => enable.run(global).await,
+            Self::Disable(disable) => disable.run(global).await,
+            Self::Create { name, snapshot } => {
+                show_point(
+                    api::create_backup(&name, &api::CreateBackupQuery { snapshot }),
+                    "uploading",
+                    global,
+                )
+                .await
+            }
+            Self::List { name, location } => status::list(&name, location, global).await,
+            Self::Status { name } => status::status(name, global).await,
+            Self::Verify { name, source } => {
+                show_point(api::verify_backup(&name, &source.body()), "verifying", global).await
+            }
+            Self::Replay(replay) => replay.run(global).await,
+            Self::Diff(diff) => diff.run(global).await,
+            Self::Restores { id } => jobs::show(id, global).await,
+            Self::Cancel { id } => jobs::cancel(id, global).await,
+        }
+    }
+}
+
+async fn show_point(
+    start: api::Request<api::BackupTask>,
+    label: &str,
+    global: &Global,
+) -> Result<Exit, Failed> {
+    let result = progress::run_task(&Client::of(global).dry_if(true), start, label, global).await?;
+    let point = progress::part(&result, "point", result.point.as_ref())?;
+    output::show(&point, POINT, global)?;
+    if let Some(instances) = point.instances {
+        global.hint(&format!(
+            "verified: checksums, state digests and message cursors match; instances: {instances}"
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+/// Prints a report that consists of several tables, or else its JSON.
+pub(crate) fn print_report(text: &str, json: &serde_json::Value, global: &Global) -> Result<(), Failed> {
+    if is_table(global) { output::print(text) } else { output::print_done(json, global) }
+}
+
+pub(crate) fn is_table(global: &Global) -> bool {
+    matches!(global.output, Form::Table | Form::Wide)
+}

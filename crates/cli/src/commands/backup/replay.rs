@@ -1,0 +1,143 @@
+//! `outlast backup replay`: lists archived client commands and resubmits them.
+
+use api::{ReplayKind, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use clap::Args;
+
+use super::source::Location;
+use super::{is_table, progress};
+use crate::args::{Global, choice};
+use crate::client::Client;
+use crate::commands::consent::Consent;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column};
+
+const KINDS: &[&str] =
+    &["start", "raise", "signal", "suspend", "resume", "terminate", "restart", "rewind", "purge"];
+
+/// Arguments of `outlast backup replay`.
+#[derive(Debug, Args)]
+pub(crate) struct Replay {
+    /// Task hub name
+    #[arg(value_name = "HUB")]
+    name: String,
+    /// Only commands after this time [default: the point to which the hub was restored]
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Only commands up to this time [default: the end of the archive]
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    #[command(flatten)]
+    location: Location,
+    /// Also resubmit commands whose original the hub already contains
+    #[arg(long)]
+    again: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Chooses among the commands of a window. `outlast link replay` has the same flags.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Only this instance or entity. Can be repeated
+    #[arg(long, value_name = "ID")]
+    instance: Vec<String>,
+    /// Only these kinds [default: start,raise,signal]
+    #[arg(long, value_delimiter = ',', value_parser = choice::<ReplayKind>(KINDS))]
+    kind: Vec<ReplayKind>,
+    /// Only these positions of an earlier listing
+    #[arg(long, value_delimiter = ',')]
+    position: Vec<String>,
+    /// Submit the commands to another task hub
+    #[arg(long, value_name = "HUB")]
+    into: Option<String>,
+    /// List the commands, and submit none
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+const COLUMNS: &[Column<api::ReplayedCommand>] = &[
+    column("POSITION", |it, _| cell::plain(&it.position)),
+    column("TIME", |it, _| cell::plain(&it.at)),
+    column("KIND", |it, _| cell::plain(&it.kind)),
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("OUTCOME", |it, _| cell::plain(&it.outcome)),
+    column("ERROR", |it, _| cell::plain(&it.error)),
+];
+
+impl Replay {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let window = ReplayRequest {
+            since: self.since,
+            until: self.until,
+            from: self.location.from,
+            archive: self.location.archive,
+            again: self.again,
+            ..ReplayRequest::default()
+        };
+        self.selection.replay(&self.name, window, global).await
+    }
+}
+
+impl Selection {
+    pub(crate) async fn replay(
+        self,
+        hub: &str,
+        window: ReplayRequest,
+        global: &Global,
+    ) -> Result<Exit, Failed> {
+        let request = ReplayRequest {
+            into: self.into,
+            instances: self.instance,
+            kinds: self.kind,
+            positions: self.position,
+            dry_run: self.dry_run || !self.consent.is_given(),
+            ..window
+        };
+        let first = send(hub, &request, global).await?;
+        let pending = first.commands.iter().filter(|it| it.outcome == ReplayOutcome::Pending);
+        let positions: Vec<_> = pending.map(|it| it.position.clone()).collect();
+        if self.dry_run || !request.dry_run || positions.is_empty() {
+            return show(&first, global);
+        }
+        if is_table(global) {
+            show(&first, global)?;
+        }
+        self.consent.check(&format!("resubmit {} commands to task hub {:?}", positions.len(), first.hub))?;
+        // Submits exactly what the operator saw, although the archive may have grown.
+        let confirmed = ReplayRequest { since: first.since.clone(), positions, dry_run: false, ..request };
+        show(&send(hub, &confirmed, global).await?, global)
+    }
+}
+
+async fn send(
+    hub: &str,
+    request: &ReplayRequest,
+    global: &Global,
+) -> Result<Document<ReplayReceipt>, Failed> {
+    let client = Client::of(global).dry_if(request.dry_run);
+    let result = progress::run_task(&client, api::replay_backup(hub, request), "replaying", global).await?;
+    progress::part(&result, "replay", result.replay.as_ref())
+}
+
+fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Failed> {
+    output::show_list(receipt, "commands", &receipt.commands, COLUMNS, global)?;
+    global.hint(&format!("archive {} is complete through {}", receipt.archive, receipt.archived_through));
+    if receipt.other_kinds > 0 {
+        global.hint(&format!(
+            "commands of other kinds that were left out: {}; select them with --kind",
+            receipt.other_kinds
+        ));
+    }
+    if receipt.commands.iter().any(|it| it.error.is_some()) {
+        global.hint("not every command was applied; select the remaining ones with --position");
+        return Ok(if receipt.commands.iter().any(|it| it.outcome == ReplayOutcome::Unknown) {
+            Exit::OutcomeUnknown
+        } else {
+            Exit::Failure
+        });
+    }
+    Ok(Exit::Done)
+}

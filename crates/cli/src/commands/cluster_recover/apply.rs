@@ -1,0 +1,92 @@
+//! `outlast cluster recover apply`: check, confirmation, progress and receipt.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use node::Platform;
+use operations::offline::{self, Plan, Progress, Summary};
+use serde_json::json;
+
+use super::{check_dead, read, refused, text};
+use crate::args::Global;
+use crate::commands::config::Directory;
+use crate::commands::consent::Consent;
+use crate::commands::{doctor, hint_dry_run};
+use crate::failed::{Exit, Failed};
+use crate::output::{cell, note};
+
+/// Arguments of `outlast cluster recover apply`.
+#[derive(Debug, Args)]
+pub(crate) struct Apply {
+    #[command(flatten)]
+    directory: Directory,
+    /// File from `cluster recover plan --out`. Use the same file on all survivors
+    #[arg(long, value_name = "FILE")]
+    plan: PathBuf,
+    /// Only check that the plan fits this node
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+impl Apply {
+    pub(super) fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let config = self.directory.config.clone();
+        let (data, platform) = (self.directory.find_to_write()?, Platform::real());
+        doctor::check(&data)?;
+        let plan = read(&self.plan, Plan::decode)?;
+        let summary = &plan.summary;
+        global.hint(&format!("checking {} against plan {}", data.display(), summary.id));
+        let (name, progress) =
+            offline::check(&platform.disk, &data, &plan).map_err(|it| refused(Some(&data), &it))?;
+        let is_new = matches!(progress, Progress::NotStarted(_));
+        if is_new && !self.dry_run && !self.consent.is_given() {
+            note(&text::plan(summary, global));
+            let dead = cell::list(summary.dead.iter().map(|it| &it.name));
+            self.consent
+                .check(&format!("replace the catalog and permanently expel the dead nodes ({dead})"))?;
+        }
+        if is_new && check_dead(&plan, config.as_deref(), global)? != Exit::Done {
+            return Ok(Exit::Interrupted);
+        }
+        let (quarantine, changed) =
+            (data.join(plan.quarantine()).display().to_string(), progress != Progress::Done);
+        let json = json!({
+            "node": name, "plan": summary, "dry_run": self.dry_run, "changed": changed && !self.dry_run,
+            "quarantine": quarantine,
+        });
+        if self.dry_run {
+            text::show(json, (&summary.id, &text::plan(summary, global)), global)?;
+            hint_dry_run(true, global);
+            return Ok(Exit::Done);
+        }
+        offline::apply(&platform, &data, &plan, &|step| global.hint(step)).map_err(|it| {
+            refused(Some(&data), &it)
+                .not_happened("no data was lost; fix the cause and repeat this command to resume")
+        })?;
+        let done = if changed { "is applied" } else { "was already applied" };
+        let receipt =
+            format!("Plan {} {done} on {name}. The previous files are in {quarantine}\n", summary.id);
+        text::show(json, (&summary.id, &receipt), global)?;
+        global.hint(&next_steps(summary, &name, &data));
+        Ok(Exit::Done)
+    }
+}
+
+fn next_steps(summary: &Summary, node: &str, data: &Path) -> String {
+    let others = Vec::from_iter(summary.survivors.iter().filter(|name| *name != node));
+    let mut steps = Vec::from_iter(
+        (!others.is_empty()).then(|| format!("apply the same plan on {}", cell::list(others))),
+    );
+    steps.push(format!("start each survivor, without --join:  outlast serve --data {}", text::quoted(data)));
+    steps.push("watch the partitions recover:  outlast recovery status".to_owned());
+    steps.extend(
+        summary
+            .decisions
+            .iter()
+            .map(|hub| format!("keep or restore the data:  outlast recovery decide {hub} keep")),
+    );
+    steps.push("join new nodes, and delete the plan and the reports".to_owned());
+    (1..).zip(steps).fold("\nnext:".to_owned(), |text, (number, step)| format!("{text}\n  {number}. {step}"))
+}

@@ -1,0 +1,60 @@
+//! Confirmation of destructive commands.
+//!
+//! Prompts on a terminal and requires `--yes` elsewhere, so a script neither hangs nor destroys data by
+//! accident. `hub remove` has a stricter check of its own.
+
+use std::io::{BufRead, IsTerminal, Write};
+
+use clap::Args;
+use runtime::observe::codes;
+
+use crate::failed::{Exit, Failed};
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Consent {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Consent {
+    /// Whether `--yes` was passed, so that no preview is needed.
+    pub(crate) fn is_given(self) -> bool {
+        self.yes
+    }
+
+    /// For disruptive commands that lose no data: a script needs no `--yes`.
+    pub(crate) fn check_at_terminal(self, what: &str) -> Result<(), Failed> {
+        if std::io::stdin().is_terminal() { self.check(what) } else { Ok(()) }
+    }
+
+    pub(crate) fn check(self, what: &str) -> Result<(), Failed> {
+        if self.yes || (std::io::stdin().is_terminal() && asked(what)) {
+            return Ok(());
+        }
+        Err(Failed::new(
+            Exit::RefusedForSafety,
+            &codes::CONFIRMATION_MISSING,
+            format!("confirmation is required to {what}"),
+        )
+        .next("run the command again with --yes"))
+    }
+}
+
+fn asked(what: &str) -> bool {
+    let mut answer = String::new();
+    let asked = write!(std::io::stderr().lock(), "{what}? [y/N] ");
+    asked.is_ok()
+        && std::io::stdin().lock().read_line(&mut answer).is_ok()
+        && matches!(answer.trim(), "y" | "Y" | "yes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flag_answers_the_question() {
+        assert_eq!(Consent { yes: true }.check("purge all"), Ok(()));
+    }
+}

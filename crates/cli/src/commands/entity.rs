@@ -1,0 +1,235 @@
+//! `outlast entity`: entity state, locks and signals.
+//!
+//! An entity id is `@name@key`. Only orchestrations can call an entity and wait for the result.
+
+use clap::{Args, Subcommand};
+
+use super::batch::{self, CHANGED, Outcome};
+use super::consent::Consent;
+use super::instance::local::{Local, hint_age};
+use super::instance::queue::Queue;
+use super::instance::restore::Restore;
+use super::instance::value;
+use super::pages::{self, at_least_one};
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column, wide};
+
+/// Characters of a state in a table cell.
+const VALUE_LETTERS_MAX: usize = 60;
+
+/// Subcommands of `outlast entity`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Entity {
+    /// List the entities of the task hub
+    List(List),
+    /// Show an entity and its state
+    Show {
+        /// Entity id: @name@key
+        id: String,
+        #[command(flatten)]
+        local: Local,
+    },
+    /// Send a one-way operation to an entity
+    Signal(Signal),
+    /// Retry stuck entities
+    Resume {
+        /// Entity ids, or - to read them from standard input
+        #[arg(required = true)]
+        ids: Vec<String>,
+    },
+    /// Release a lock that data loss has orphaned
+    Unlock {
+        /// Entity id: @name@key
+        id: String,
+        /// The instance that holds the lock. If another one holds it, nothing changes
+        #[arg(long, value_name = "INSTANCE")]
+        holder: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Delete the state of entities. Pending operations then run without state
+    Delete {
+        /// Entity ids, or - to read them from standard input
+        #[arg(required = true)]
+        ids: Vec<String>,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Restore the state of an entity from the backup
+    Restore(Restore),
+}
+
+/// Arguments of `outlast entity list`.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    /// Only entities with this name
+    #[arg(long, conflicts_with = "prefix")]
+    name: Option<String>,
+    /// Only ids with this prefix
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Only entities modified at or after this time, such as 2027-01-05 or "10m ago"
+    #[arg(long, value_name = "TIME")]
+    modified_from: Option<String>,
+    /// Only entities modified before this time, such as 2027-01-05 or "10m ago"
+    #[arg(long, value_name = "TIME")]
+    modified_before: Option<String>,
+    /// Only entities that no worker can run
+    #[arg(long)]
+    stuck: bool,
+    /// Only locked entities, with waiters and any deadlock
+    #[arg(long, conflicts_with_all = ["stuck", "values", "modified_from", "modified_before"])]
+    locked: bool,
+    /// Include entity state
+    #[arg(long)]
+    values: bool,
+    /// Maximum number of entities
+    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
+    limit: usize,
+    /// List all matches
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
+    #[command(flatten)]
+    local: Local,
+}
+
+/// Arguments of `outlast entity signal`.
+#[derive(Debug, Args)]
+pub(crate) struct Signal {
+    /// Entity id: @name@key
+    id: String,
+    /// Operation name
+    operation: String,
+    /// Operation input: JSON, @FILE, or - for standard input
+    #[arg(long, value_name = "JSON")]
+    data: Option<String>,
+    /// Deliver no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
+    #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
+    at: Option<String>,
+    #[command(flatten)]
+    queue: Queue,
+}
+
+const COLUMNS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("MODIFIED", |it, look| cell::time(&it.modified_at, look)),
+    column("BACKLOG", |it, _| cell::plain(&it.backlog)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("STUCK", |it, _| cell::short(&it.stuck, VALUE_LETTERS_MAX)),
+    wide("STATE", |it, _| cell::short(&it.state, VALUE_LETTERS_MAX)),
+    wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+];
+
+const LOCKS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
+    column("WAITERS", |it, _| {
+        cell::short(&cell::list(it.locked_by.iter().flat_map(|it| &it.waiting)), VALUE_LETTERS_MAX)
+    }),
+    column("PROBLEM", |it, _| cell::list(it.locked_by.iter().flat_map(|it| &it.issues))),
+    column("CODE", |it, _| cell::list(it.locked_by.iter().flat_map(|it| &it.codes))),
+];
+
+const FIELDS: &[Column<api::Entity>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("STATE", |it, _| cell::value(&it.state)),
+    column("MODIFIED", |it, look| cell::time(&it.modified_at, look)),
+    column("BACKLOG", |it, _| cell::plain(&it.backlog)),
+    column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
+    column("LOCKED SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
+    column("STUCK", |it, _| cell::plain(&it.stuck)),
+    wide("LOCKED BY EXECUTION", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.execution))),
+    wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+];
+
+const DELETED: &[Column<Outcome<api::Purged>>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("DELETED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
+];
+
+impl Entity {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let hub = &global.hub;
+        match self {
+            Self::List(list) => list.run(global).await,
+            Self::Restore(restore) => restore.run(global).await,
+            Self::Show { id, local } => {
+                let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
+                hint_age(entity.as_of.as_ref(), global);
+                output::show(&entity, FIELDS, global)
+            }
+            Self::Signal(Signal { id, operation, data, at, queue }) => {
+                let data = data.as_deref().map(value).transpose()?;
+                let request =
+                    api::signal_entity(hub, &id, &operation, &api::SignalQuery { at }, data.as_deref());
+                let done =
+                    batch::write(&Client::of(global), queue.apply(request), |it| it.id.clone(), global)
+                        .await?;
+                output::show_rows(&Document::list("entities", vec![done]), CHANGED, global)
+            }
+            Self::Resume { ids } => {
+                let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
+                batch::each(&batch::ids(ids)?, resume, "entities", CHANGED, global).await
+            }
+            Self::Unlock { id, holder, consent } => {
+                consent.check(&format!("unlock {id:?} without notifying {holder:?}"))?;
+                let query = api::UnlockQuery { holder };
+                let unlock = async |id: &str| api::unlock_entity(hub, id, &query).or_queue(false);
+                batch::each(&[id], unlock, "entities", CHANGED, global).await
+            }
+            Self::Delete { ids, consent } => {
+                let ids = batch::ids(ids)?;
+                consent.check(&format!("delete the state of {}", ids.join(", ")))?;
+                let delete = async |id: &str| api::delete_entity(hub, id).or_queue(false);
+                batch::each(&ids, delete, "entities", DELETED, global).await
+            }
+        }
+    }
+}
+
+impl List {
+    async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { name, prefix, modified_from, modified_before, stuck, locked, values, limit, all, local } =
+            self;
+        let prefix = name.map(|name| format!("@{}@", name.to_ascii_lowercase())).or(prefix);
+        let filter = api::EntityQuery {
+            prefix,
+            modified_from,
+            modified_before,
+            stuck,
+            locked,
+            values,
+            ..Default::default()
+        };
+        let request = |api::PageQuery { limit, cursor }| {
+            local
+                .apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
+        };
+        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)
+    }
+}
+
+/// The columns of a list. With `--values`, the state is shown without `-o wide`.
+fn columns(has_values: bool) -> Vec<Column<api::Entity>> {
+    let mut columns = COLUMNS.to_vec();
+    columns.iter_mut().filter(|it| has_values && it.title == "STATE").for_each(|it| it.form = Form::Table);
+    columns
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn states_that_were_asked_for_are_in_the_table() {
+        let has_state =
+            |has_values| columns(has_values).iter().any(|it| it.title == "STATE" && it.form == Form::Table);
+        assert_eq!((has_state(true), has_state(false)), (true, false));
+    }
+}

@@ -1,0 +1,228 @@
+//! Commands that change instances: `raise`, `suspend`, `resume`, `restart`, `rewind`, `terminate`, `purge`.
+//!
+//! All but `raise` take several ids, or `-` to read the output of `instance list -o ids`. The first failure
+//! stops the batch. With a filter instead of ids, `bulk` does the work.
+
+use api::{BulkAction, BulkRequest};
+use clap::Args;
+
+use super::bulk::Selection;
+use super::queue::Queue;
+use super::value;
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::batch::{self, CHANGED, Outcome};
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column};
+
+/// Arguments of `outlast instance raise`.
+#[derive(Debug, Args)]
+pub(crate) struct Raise {
+    /// Instance id
+    id: String,
+    /// Event name
+    event: String,
+    /// Event data: JSON, @FILE, or - for standard input
+    #[arg(long, value_name = "JSON")]
+    data: Option<String>,
+    #[command(flatten)]
+    queue: Queue,
+}
+
+/// Arguments of `outlast instance suspend` and `resume`.
+#[derive(Debug, Args)]
+pub(crate) struct Suspension {
+    #[command(flatten)]
+    targets: Targets,
+    #[command(flatten)]
+    queue: Queue,
+}
+
+/// Arguments of `outlast instance suspend`, `resume` and `rewind`.
+#[derive(Debug, Args)]
+pub(crate) struct Targets {
+    #[command(flatten)]
+    selection: Selection,
+    /// Reason to record in the history
+    #[arg(long)]
+    reason: Option<String>,
+}
+
+/// Arguments of `outlast instance rewind`.
+#[derive(Debug, Args)]
+pub(crate) struct Rewind {
+    #[command(flatten)]
+    targets: Targets,
+    /// Also retry steps that failed while other branches continued. If the orchestration caught one of those
+    /// failures, it can then only be restarted
+    #[arg(long)]
+    all_failures: bool,
+}
+
+/// Arguments of `outlast instance restart`.
+#[derive(Debug, Args)]
+pub(crate) struct Restart {
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Arguments of `outlast instance terminate`.
+#[derive(Debug, Args)]
+pub(crate) struct Terminate {
+    #[command(flatten)]
+    selection: Selection,
+    /// Output to record: JSON or @FILE
+    #[arg(long, value_name = "JSON")]
+    result: Option<String>,
+    /// Leave sub-orchestrations running
+    #[arg(long)]
+    not_recursive: bool,
+    #[command(flatten)]
+    queue: Queue,
+}
+
+/// Arguments of `outlast instance purge`.
+#[derive(Debug, Args)]
+pub(crate) struct Purge {
+    #[command(flatten)]
+    selection: Selection,
+    /// Also purge sub-orchestrations
+    #[arg(long)]
+    recursive: bool,
+    #[command(flatten)]
+    queue: Queue,
+}
+
+const PURGED: &[Column<Outcome<api::Purged>>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("PURGED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
+];
+
+impl Raise {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let data = self.data.as_deref().map(value).transpose()?;
+        let request = self.queue.apply(api::raise_event(&global.hub, &self.id, &self.event, data.as_deref()));
+        let done = batch::write(&Client::of(global), request, |it| it.id.clone(), global).await?;
+        output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
+    }
+}
+
+impl Suspension {
+    pub(super) async fn suspend(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Suspend,
+                reason: self.targets.reason,
+                ..Default::default()
+            };
+            return self.targets.selection.apply(request, global).await;
+        }
+        let reason = api::Reason { reason: self.targets.reason };
+        let suspend = async |id: &str| self.queue.apply(api::suspend_instance(&global.hub, id, &reason));
+        batch::each(&batch::ids(self.targets.selection.ids)?, suspend, "instances", CHANGED, global).await
+    }
+
+    pub(super) async fn resume(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            self.queue.reject_for_filter()?;
+            let request =
+                BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
+            return self.targets.selection.apply(request, global).await;
+        }
+        let (client, reason) = (Client::of(global), api::Reason { reason: self.targets.reason });
+        let resume = async |id: &str| {
+            if !global.quiet
+                && let Some(cause) = why_stuck(&client, &global.hub, id).await
+            {
+                global.hint(&format!("{id} will get stuck again unless this is fixed: {cause}"));
+            }
+            self.queue.apply(api::resume_instance(&global.hub, id, &reason))
+        };
+        batch::each(&batch::ids(self.targets.selection.ids)?, resume, "instances", CHANGED, global).await
+    }
+}
+
+/// Why an instance is stuck, if it is. Resuming it does not remove the cause.
+async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
+    let waiting = client.send(api::show_instance(hub, id)).await.ok()?.value.waiting_for?;
+    (waiting.kind == api::WaitingKind::Stuck).then(|| cell::plain(&waiting.detail))
+}
+
+impl Rewind {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.targets.selection.is_filter() {
+            let request = BulkRequest {
+                action: BulkAction::Rewind,
+                reason: self.targets.reason,
+                all_failures: Some(self.all_failures),
+                ..Default::default()
+            };
+            return self.targets.selection.apply(request, global).await;
+        }
+        let query = api::RewindQuery { all_failures: self.all_failures };
+        let reason = api::Reason { reason: self.targets.reason };
+        let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
+        batch::each(&batch::ids(self.targets.selection.ids)?, rewind, "instances", CHANGED, global).await
+    }
+}
+
+impl Restart {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.selection.is_filter() {
+            let request = BulkRequest { action: BulkAction::Restart, ..Default::default() };
+            return self.selection.apply(request, global).await;
+        }
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("restart {}, discarding history and output", named(&ids)))?;
+        let restart = async |id: &str| api::restart_instance(&global.hub, id).or_queue(false);
+        batch::each(&ids, restart, "instances", CHANGED, global).await
+    }
+}
+
+impl Terminate {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let output = self.result.as_deref().map(value).transpose()?;
+        if self.selection.is_filter() {
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Terminate,
+                output,
+                recursive: Some(!self.not_recursive),
+                ..Default::default()
+            };
+            return self.selection.apply(request, global).await;
+        }
+        let body = api::Termination { output, recursive: Some(!self.not_recursive) };
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("terminate {}", named(&ids)))?;
+        let terminate = async |id: &str| self.queue.apply(api::terminate_instance(&global.hub, id, &body));
+        batch::each(&ids, terminate, "instances", CHANGED, global).await
+    }
+}
+
+impl Purge {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.selection.is_filter() {
+            self.queue.reject_for_filter()?;
+            let request = BulkRequest {
+                action: BulkAction::Purge,
+                recursive: Some(self.recursive),
+                ..Default::default()
+            };
+            return self.selection.apply(request, global).await;
+        }
+        let query = api::PurgeQuery { recursive: self.recursive };
+        let ids = batch::ids(self.selection.ids)?;
+        self.selection.consent.check(&format!("purge {}", named(&ids)))?;
+        let purge = async |id: &str| self.queue.apply(api::purge_instance(&global.hub, id, &query));
+        batch::each(&ids, purge, "instances", PURGED, global).await
+    }
+}
+
+fn named(ids: &[String]) -> String {
+    match ids {
+        [id] => format!("instance {id:?}"),
+        ids => format!("{} instances", ids.len()),
+    }
+}

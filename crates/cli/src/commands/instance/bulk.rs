@@ -1,0 +1,136 @@
+//! Applies an action to the instances that match a filter: preview, confirmation, progress and totals.
+
+use api::{BulkAction, BulkRequest, BulkResult, InstanceQuery};
+use clap::Args;
+
+use super::filter::Filter;
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::consent::Consent;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column};
+
+/// Instances per request.
+const PAGE: usize = 500;
+
+const FIELDS: &[Column<BulkResult>] = &[
+    column("MATCHED", |it, _| cell::plain(&it.matched)),
+    column("CHANGED", |it, _| cell::plain(&it.changed)),
+    column("FAILED", |it, _| it.failures.len().to_string()),
+    column("CREATED BEFORE", |it, _| cell::plain(&it.created_before)),
+];
+
+/// The instances that a command changes: either ids or a filter.
+#[derive(Debug, Args)]
+pub(super) struct Selection {
+    /// Instance ids, or - to read them from standard input. Omit them to select by filter
+    #[arg(required_unless_present = "filter", conflicts_with_all = ["filter", "dry_run"])]
+    pub(super) ids: Vec<String>,
+    #[command(flatten)]
+    filter: Filter,
+    /// With a filter, only count the instances that would change
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pub(super) consent: Consent,
+}
+
+impl Selection {
+    pub(super) fn is_filter(&self) -> bool {
+        self.ids.is_empty()
+    }
+
+    pub(super) async fn apply(self, request: BulkRequest, global: &Global) -> Result<Exit, Failed> {
+        let query = InstanceQuery { limit: Some(PAGE), ..self.filter.with_fixed_times().into() };
+        let preview = preview(query.clone(), &request, global).await?;
+        let plan = describe(&request, preview.matched, &global.hub);
+        if self.dry_run || preview.matched == 0 {
+            global.hint(&format!("this would {plan}; nothing was changed"));
+            return output::show(&Document::new(preview), FIELDS, global);
+        }
+        self.consent.check(&plan)?;
+        let total = apply(query, &request, preview, global).await?;
+        let exit = if total.failures.is_empty() { Exit::Done } else { Exit::Failure };
+        output::show(&Document::new(total), FIELDS, global).and(Ok(exit))
+    }
+}
+
+fn describe(request: &BulkRequest, count: u64, hub: &str) -> String {
+    let noun = if count == 1 { "instance" } else { "instances" };
+    let effect = if request.action == BulkAction::Restart {
+        ", discarding history and output"
+    } else if request.recursive == Some(true) {
+        ", with sub-orchestrations"
+    } else {
+        ""
+    };
+    format!("{} {count} {noun} of hub {hub:?}{effect}", request.action)
+}
+
+async fn preview(
+    mut query: InstanceQuery,
+    request: &BulkRequest,
+    global: &Global,
+) -> Result<BulkResult, Failed> {
+    let (client, request) =
+        (Client::of(global).dry_if(true), BulkRequest { dry_run: true, ..request.clone() });
+    let mut matched = 0;
+    loop {
+        let part = client.send(api::act_on_instances(&global.hub, &query, &request)).await?.value;
+        matched += part.matched;
+        if part.next.is_none() {
+            return Ok(BulkResult { matched, ..part });
+        }
+        query.cursor = part.next;
+        global.hint(&format!("counted {matched} so far"));
+    }
+}
+
+async fn apply(
+    mut query: InstanceQuery,
+    request: &BulkRequest,
+    preview: BulkResult,
+    global: &Global,
+) -> Result<BulkResult, Failed> {
+    let (client, expected) = (Client::of(global), preview.matched);
+    let mut resume = format!("repeat the command with --created-before {}", preview.created_before);
+    // A relative time would select other instances by then, and no longer match the approval.
+    let times = [
+        ("created-from", &query.created_from),
+        ("updated-from", &query.updated_from),
+        ("updated-before", &query.updated_before),
+    ];
+    resume.extend(
+        times
+            .into_iter()
+            .filter_map(|(flag, time)| Some(format!(" --{flag} {}", api::shell_word(time.as_ref()?)))),
+    );
+    global.hint(&format!("if this is interrupted, {resume}"));
+    query.created_before = Some(preview.created_before.clone());
+    let mut total = BulkResult { matched: 0, ..preview };
+    loop {
+        let part = match client.send(api::act_on_instances(&global.hub, &query, request)).await {
+            Ok(part) => part.value,
+            Err(failed) if failed.exit() == Exit::RefusedForSafety => {
+                return Err(failed
+                    .next(format!("have a second person run `outlast approval approve`, then {resume}")));
+            }
+            Err(failed) if total.changed == 0 && failed.exit() != Exit::OutcomeUnknown => return Err(failed),
+            Err(failed) => {
+                let done = format!("at least {} of {expected} instances were changed", total.changed);
+                return Err(failed.after_change(done).next(format!("fix the cause, then {resume}")));
+            }
+        };
+        for failure in &part.failures {
+            output::note(&format!("{}: {}", failure.code, cell::plain(&failure.detail)));
+        }
+        total.matched += part.matched;
+        total.changed += part.changed;
+        total.failures.extend(part.failures);
+        query.cursor = part.next;
+        if query.cursor.is_none() {
+            return Ok(total);
+        }
+        global.hint(&format!("processed {} of {expected}", total.matched));
+    }
+}

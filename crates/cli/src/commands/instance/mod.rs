@@ -1,0 +1,120 @@
+//! `outlast instance`: orchestration instances.
+//!
+//! `start`, `read` and `act` implement the subcommands. `local` and `queue` hold the options for reading and
+//! writing without a leader.
+
+mod act;
+mod bulk;
+mod filter;
+pub(super) mod local;
+pub(super) mod queue;
+mod read;
+pub(super) mod restore;
+mod start;
+
+use clap::Subcommand;
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+
+use self::local::Local;
+use crate::args::Global;
+use crate::failed::{Exit, Failed};
+
+/// Subcommands of `outlast instance`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Instance {
+    /// Start an orchestration
+    Start(start::Start),
+    /// List the instances of the task hub
+    List(read::List),
+    /// Count the instances that match a filter
+    Count(read::Count),
+    /// Show an instance with its input and output
+    Show {
+        /// Instance id
+        id: String,
+        #[command(flatten)]
+        local: Local,
+    },
+    /// Show the history of an instance
+    History(read::History),
+    /// Wait for an instance to end. Exits with 0 if completed or terminated, 1 if failed, 7 on timeout
+    Wait(read::Wait),
+    /// Raise an external event
+    Raise(act::Raise),
+    /// Suspend instances. Incoming events are buffered until they resume
+    Suspend(act::Suspension),
+    /// Resume suspended or stuck instances
+    Resume(act::Suspension),
+    /// Restart ended instances with the same id, name, version, input and tags
+    Restart(act::Restart),
+    /// Retry the failed steps of failed instances
+    Rewind(act::Rewind),
+    /// Terminate instances
+    Terminate(act::Terminate),
+    /// Delete ended instances and their histories
+    Purge(act::Purge),
+    /// List recent purges by id and entity deletions, with caller and time
+    Purges(restore::Purges),
+    /// Restore an instance or entity from the backup
+    Restore(restore::Restore),
+}
+
+impl Instance {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        match self {
+            Self::Start(start) => start.run(global).await,
+            Self::List(list) => list.run(global).await,
+            Self::Count(count) => count.run(global).await,
+            Self::Show { id, local } => read::show(&id, local, global).await,
+            Self::History(history) => history.run(global).await,
+            Self::Wait(wait) => wait.run(global).await,
+            Self::Raise(raise) => raise.run(global).await,
+            Self::Suspend(suspension) => suspension.suspend(global).await,
+            Self::Resume(suspension) => suspension.resume(global).await,
+            Self::Restart(restart) => restart.run(global).await,
+            Self::Rewind(rewind) => rewind.run(global).await,
+            Self::Terminate(terminate) => terminate.run(global).await,
+            Self::Purge(purge) => purge.run(global).await,
+            Self::Purges(purges) => purges.run(global).await,
+            Self::Restore(restore) => restore.run(global).await,
+        }
+    }
+}
+
+/// Validates a payload and removes its whitespace. Numbers keep their digits.
+pub(super) fn compact(json: &str) -> serde_json::Result<Box<RawValue>> {
+    to_raw_value(&serde_json::from_str::<Value>(json)?)
+}
+
+/// Reads a JSON argument: inline, from `@FILE`, or from standard input for `-`.
+pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
+    let (text, place) = match argument.strip_prefix('@') {
+        Some(file) => (crate::args::text_file::read(file.as_ref()), file),
+        None if argument == "-" => (std::io::read_to_string(std::io::stdin()), "standard input"),
+        None => (Ok(argument.to_owned()), "the command line"),
+    };
+    let text = text.map_err(|error| Failed::usage(format!("{place}: {error}")))?;
+    compact(&text).map_err(|error| {
+        Failed::usage(format!("invalid JSON in {place}: {error}"))
+            .next("a JSON string needs its own quotes: '\"like this\"'")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn payload_numbers_keep_their_digits() {
+        let text = r#"{"amount":10.10,"id":12345678901234567890123}"#;
+        assert_eq!(value(text).unwrap().to_string(), text);
+    }
+
+    #[test]
+    fn invalid_json_is_a_usage_error() {
+        assert_eq!(value("{\"a\": 1}").unwrap().get(), "{\"a\":1}");
+        assert_eq!(value("hello").unwrap_err().exit(), Exit::Usage);
+        assert_eq!(value("@/no/such/file").unwrap_err().exit(), Exit::Usage);
+    }
+}

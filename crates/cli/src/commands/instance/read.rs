@@ -1,0 +1,248 @@
+//! Commands that read instances: `list`, `count`, `show`, `history`, `wait`.
+//!
+//! Lists are fetched page by page up to `--limit`.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use runtime::observe::codes;
+
+use super::filter::Filter;
+use super::local::{Local, hint_age};
+use crate::args::{Global, duration};
+use crate::client::Client;
+use crate::commands::pages::{self, at_least_one};
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, cell, column, wide};
+
+/// Characters of a value in a table cell.
+const VALUE_LETTERS_MAX: usize = 60;
+/// Characters of an instance's waiting reason in a list.
+const WAITING_LETTERS_MAX: usize = 48;
+/// How long one request waits before the next is made.
+const WAIT_PIECE: Duration = Duration::from_secs(30);
+/// Delay before retrying an unavailable server.
+const AGAIN: Duration = Duration::from_millis(500);
+
+const COLUMNS: &[Column<api::Instance>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("CREATED", |it, look| cell::time(&it.created_at, look)),
+    column("UPDATED", |it, look| cell::time(&it.updated_at, look)),
+    column("WAITING FOR", |it, _| {
+        cell::short(&it.waiting_for.as_ref().map(|it| &it.detail), WAITING_LETTERS_MAX)
+    }),
+    wide("VERSION", |it, _| cell::plain(&it.version)),
+    wide("EVENTS", |it, _| cell::plain(&it.history_events)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+    wide("PARENT", |it, _| cell::plain(&it.parent)),
+    wide("CUSTOM STATUS", |it, _| cell::short(&it.custom_status, VALUE_LETTERS_MAX)),
+];
+
+/// What `--values` adds to a list.
+const VALUES: &[Column<api::Instance>] = &[
+    column("INPUT", |it, _| cell::short(&it.input, VALUE_LETTERS_MAX)),
+    column("OUTPUT", |it, _| cell::short(&it.output, VALUE_LETTERS_MAX)),
+];
+
+const FIELDS: &[Column<api::Instance>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("VERSION", |it, _| cell::plain(&it.version)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("WAITING FOR", |it, _| cell::plain(&it.waiting_for.as_ref().map(|it| &it.detail))),
+    column("FAILURE", |it, _| cell::plain(&it.failure.as_ref().map(failure))),
+    column("INPUT", |it, _| cell::value(&it.input)),
+    column("OUTPUT", |it, _| cell::value(&it.output)),
+    column("CUSTOM STATUS", |it, _| cell::value(&it.custom_status)),
+    column("CREATED", |it, look| cell::time(&it.created_at, look)),
+    column("UPDATED", |it, look| cell::time(&it.updated_at, look)),
+    column("COMPLETED", |it, look| cell::time(&it.completed_at, look)),
+    column("EVENTS", |it, _| cell::plain(&it.history_events)),
+    wide("SCHEDULED", |it, look| cell::time(&it.scheduled_at, look)),
+    wide("EXECUTION", |it, _| cell::plain(&it.execution)),
+    wide("PARTITION", |it, _| cell::plain(&it.partition)),
+    wide("PARENT", |it, _| cell::plain(&it.parent)),
+    wide("TAGS", |it, _| cell::pairs(&it.tags)),
+];
+
+const STEPS: &[Column<api::HistoryEvent>] = &[
+    column("NUMBER", |it, _| cell::plain(&it.number)),
+    column("TIME", |it, look| cell::time(&it.at, look)),
+    column("KIND", |it, _| cell::plain(&it.kind)),
+    column("TASK", |it, _| cell::plain(&it.task)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("VALUE", |it, _| {
+        it.failure.as_ref().map_or_else(|| cell::short(&it.value, VALUE_LETTERS_MAX), failure)
+    }),
+    wide("FIRE AT", |it, look| cell::time(&it.fire_at, look)),
+    wide("INSTANCE", |it, _| cell::plain(&it.instance)),
+    wide("SITE", |it, _| cell::plain(&it.site)),
+];
+
+fn failure(failure: &api::Failure) -> String {
+    format!("{}: {}", cell::plain(&failure.kind), cell::plain(&failure.message))
+}
+
+/// Arguments of `outlast instance list`.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    #[command(flatten)]
+    filter: Filter,
+    /// Include inputs and outputs
+    #[arg(long)]
+    values: bool,
+    /// Maximum number of instances
+    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
+    limit: usize,
+    /// List all matches
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
+    #[command(flatten)]
+    local: Local,
+}
+
+impl List {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { filter, values, limit, all, local } = self;
+        let filter = api::InstanceQuery { values, ..filter.into() };
+        let request = |api::PageQuery { limit, cursor }| {
+            let query = api::InstanceQuery { limit, cursor, ..filter.clone() };
+            local.apply(api::list_instances(&global.hub, &query))
+        };
+        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        output::show_rows(&list, &columns(values), global)
+    }
+}
+
+/// Arguments of `outlast instance count`.
+#[derive(Debug, Args)]
+pub(crate) struct Count {
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    local: Local,
+}
+
+impl Count {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        const FIELDS: &[Column<api::InstanceCount>] = &[column("COUNT", |it, _| cell::plain(&it.count))];
+        let (client, mut query) = (Client::of(global), api::InstanceQuery::from(self.filter));
+        let mut total = api::InstanceCount { schema: api::SCHEMA, ..Default::default() };
+        loop {
+            let part = client.send(self.local.apply(api::count_instances(&global.hub, &query))).await?.value;
+            total.count += part.count;
+            total.as_of =
+                total.as_of.into_iter().chain(part.as_of).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
+            query.cursor = part.next;
+            if query.cursor.is_none() {
+                hint_age(total.as_of.as_ref(), global);
+                return output::show(&output::Document::new(total), FIELDS, global);
+            }
+            global.hint(&format!("counted {} so far", total.count));
+        }
+    }
+}
+
+fn columns(with_values: bool) -> Vec<Column<api::Instance>> {
+    if with_values { [COLUMNS, VALUES].concat() } else { COLUMNS.to_vec() }
+}
+
+pub(super) async fn show(id: &str, local: Local, global: &Global) -> Result<Exit, Failed> {
+    let instance = Client::of(global).send(local.apply(api::show_instance(&global.hub, id))).await?;
+    hint_age(instance.as_of.as_ref(), global);
+    output::show(&instance, FIELDS, global)
+}
+
+/// Arguments of `outlast instance history`.
+#[derive(Debug, Args)]
+pub(crate) struct History {
+    /// Instance id
+    id: String,
+    /// Maximum number of events
+    #[arg(long, default_value_t = 10_000, value_parser = at_least_one())]
+    limit: usize,
+    #[command(flatten)]
+    local: Local,
+}
+
+impl History {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let request = |page| self.local.apply(api::show_history(&global.hub, &self.id, &page));
+        output::show_rows(&pages::read(self.limit, request, global).await?, STEPS, global)
+    }
+}
+
+/// Arguments of `outlast instance wait`.
+#[derive(Debug, Args)]
+pub(crate) struct Wait {
+    /// Instance id
+    id: String,
+    /// Maximum time to wait, such as 30s or 5m
+    #[arg(long, value_parser = duration::parse, default_value = "60s", value_name = "DURATION")]
+    timeout: Duration,
+}
+
+impl Wait {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        wait(&Client::of(global), &self.id, self.timeout, global).await
+    }
+}
+
+/// Long-polls in short requests, because a connection may not last for hours. An unavailable server is
+/// retried until the timeout.
+pub(super) async fn wait(
+    client: &Client,
+    id: &str,
+    timeout: Duration,
+    global: &Global,
+) -> Result<Exit, Failed> {
+    let begun = Instant::now();
+    let mut has_warned = false;
+    loop {
+        let piece = timeout.saturating_sub(begun.elapsed()).min(WAIT_PIECE);
+        let query = api::WaitQuery { timeout: Some(format!("{}ms", piece.as_millis())) };
+        let instance = match client.waiting(piece).send(api::wait_for_instance(&global.hub, id, &query)).await
+        {
+            Err(why) if why.exit() == Exit::Unavailable && begun.elapsed() < timeout => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    global.hint(&format!("{}; still waiting", why.happened()));
+                }
+                tokio::time::sleep(AGAIN).await;
+                continue;
+            }
+            response => response?,
+        };
+        if instance.status.is_final() {
+            output::show(&instance, FIELDS, global)?;
+            // Termination is deliberate, so it counts as success.
+            return Ok(if instance.status == api::Status::Failed { Exit::Failure } else { Exit::Done });
+        }
+        if begun.elapsed() >= timeout {
+            let happened = format!("instance {id:?} is still {} after {timeout:?}", instance.status);
+            return Err(Failed::new(Exit::OutcomeUnknown, &codes::INSTANCE_RUNNING, happened).next(format!(
+                "see what it is waiting for with `outlast instance show {id}`, or raise --timeout"
+            )));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::Form;
+    use crate::output::Look;
+
+    #[test]
+    fn a_table_shows_the_values_that_were_asked_for() {
+        let [input, output] = ["41", "42"].map(|json| serde_json::from_str(json).unwrap());
+        let instance = output::Document::new(api::Instance { input, output, ..Default::default() });
+        let text = output::format_item(
+            &instance,
+            &columns(true),
+            &Look { form: Form::Table, is_utc: false, now: None },
+        );
+        assert!(["41", "42"].into_iter().all(|value| text.contains(value)), "{text}");
+    }
+}

@@ -1,0 +1,120 @@
+//! `outlast instance purges`, `instance restore` and `entity restore`.
+
+use clap::Args;
+
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::backup::source::Location;
+use crate::commands::backup::{is_table, progress};
+use crate::commands::consent::Consent;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column, wide};
+
+/// Arguments of `outlast instance purges`.
+#[derive(Debug, Args)]
+pub(crate) struct Purges {
+    /// Only this instance or entity
+    id: Option<String>,
+    /// Maximum number of records
+    #[arg(long, default_value_t = 100)]
+    limit: u16,
+}
+
+/// Arguments of `outlast instance restore` and `outlast entity restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// Instance id, or entity id: @name@key
+    id: String,
+    /// Restore point, such as 2027-01-05T09:00:00Z or "10m ago" [default: just before its last recorded purge]
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    #[command(flatten)]
+    location: Location,
+    /// Overwrite the current state of an entity
+    #[arg(long)]
+    replace: bool,
+    /// Show what would be restored, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+const PURGES: &[Column<api::PurgeRecord>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("PURGED", |it, _| cell::plain(&it.at)),
+    column("BY", |it, _| cell::plain(&it.by)),
+    column("WITH CHILDREN", |it, _| cell::plain(&it.with_children)),
+];
+
+const ENTITY: &[Column<api::InstanceRestore>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("RESTORE POINT", |it, _| cell::plain(&it.at)),
+    wide("ARCHIVE", |it, _| cell::plain(&it.archive)),
+];
+
+const INSTANCE: &[Column<api::InstanceRestore>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("RESTORE POINT", |it, _| cell::plain(&it.at)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("EVENTS", |it, _| cell::plain(&it.events)),
+    column("OPEN ACTIVITIES", |it, _| cell::plain(&it.open_activities)),
+    column("OPEN TIMERS", |it, _| cell::plain(&it.open_timers)),
+    column("CHILDREN", |it, _| cell::short(&cell::list(&it.children), 200)),
+    wide("BYTES", |it, _| cell::plain(&it.bytes)),
+    wide("ARCHIVE", |it, _| cell::plain(&it.archive)),
+];
+
+impl Purges {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let query = api::PurgeListQuery { id: self.id, limit: Some(self.limit) };
+        let list = Client::of(global).send(api::list_purges(&global.hub, &query)).await?;
+        output::show_list(&list, "purges", &list.purges, PURGES, global)
+    }
+}
+
+impl Restore {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { id, at, location: Location { from, archive }, replace, dry_run, consent } = self;
+        let source = api::BackupSource { at, from, archive };
+        let mut request =
+            api::InstanceRestoreRequest { id, source, replace, dry_run: dry_run || !consent.is_given() };
+        let mut result = send(&request, global).await?;
+        let fields = if result.status.is_some() { INSTANCE } else { ENTITY };
+        if !dry_run && !result.restored {
+            if is_table(global) {
+                output::show(&result, fields, global)?;
+            }
+            let verb = if replace { "overwrite" } else { "restore" };
+            consent.check(&format!("{verb} {:?} with its state at {}", result.id, result.at))?;
+            // A relative time must not move while the operator reads the preview.
+            request.source.at =
+                request.source.at.map(|at| if at.contains("ago") { result.at.clone() } else { at });
+            request.dry_run = false;
+            result = send(&request, global).await?;
+        }
+        output::show(&result, fields, global)?;
+        if !result.children.is_empty() {
+            global.hint(&format!(
+                "sub-orchestrations are not included; restore purged ones with --at {}",
+                result.at
+            ));
+        }
+        if result.status == Some(api::Status::Suspended) {
+            global
+                .hint("`outlast instance resume` continues it, and repeats all work after the restore point");
+        }
+        global.hint(if result.restored { "restored" } else { "dry run: nothing was changed" });
+        Ok(Exit::Done)
+    }
+}
+
+async fn send(
+    request: &api::InstanceRestoreRequest,
+    global: &Global,
+) -> Result<Document<api::InstanceRestore>, Failed> {
+    let (client, start) =
+        (Client::of(global).dry_if(request.dry_run), api::restore_instance(&global.hub, request));
+    let result = progress::run_task(&client, start, "reading the backup", global).await?;
+    progress::part(&result, "instance", result.instance.as_ref())
+}

@@ -1,0 +1,180 @@
+//! `outlast link`: a warm standby of a task hub in another cluster.
+
+mod status;
+mod takeover;
+
+use std::time::{Duration, Instant};
+
+use api::{HubLink, LinkState};
+use clap::Subcommand;
+use runtime::observe::codes;
+
+use super::backup::progress::{POLL_EVERY, follow_job, transferred};
+use super::backup::replay::Selection;
+use super::consent::Consent;
+use crate::args::Global;
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Document, cell};
+
+/// These requests wait for the backup store.
+const STORE_WAIT: Duration = Duration::from_secs(60);
+/// How long a command waits for a link that is neither ready nor downloading.
+const STALLED_MAX: Duration = Duration::from_secs(30);
+
+/// The verbs of `outlast link`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Link {
+    /// Make this cluster the standby of a task hub in another cluster
+    Create {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        /// The location to which the owner backs the hub up
+        #[arg(long, value_name = "URL")]
+        from: String,
+        /// Archive ID, if the location holds several hubs of this name
+        #[arg(long, value_name = "ID")]
+        archive: Option<String>,
+        /// Return without waiting for the standby to catch up
+        #[arg(long)]
+        no_wait: bool,
+    },
+    /// Show each link's owner and lag, and what a failover would lose now
+    #[command(alias = "list")]
+    Status {
+        /// Task hub name [default: all links]
+        #[arg(value_name = "HUB")]
+        name: Option<String>,
+    },
+    /// Take a task hub over without loss. Run it on the standby, also to fail back
+    Switchover(takeover::Switchover),
+    /// Take a task hub over when its owner is gone. Run it on the standby
+    Failover(takeover::Failover),
+    /// Show the receipt of a switchover or failover, with the lost requests
+    Receipt {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        /// Receipt number, as `outlast link status HUB` lists them [default: the last]
+        number: Option<u64>,
+    },
+    /// Resubmit the requests that a failover lost. Run it on the owner
+    Replay {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        /// Receipt number [default: that of the last failover]
+        number: Option<u64>,
+        #[command(flatten)]
+        selection: Selection,
+    },
+    /// End a link. The owner keeps the task hub, and the standby discards its copy
+    Delete {
+        /// Task hub name
+        #[arg(value_name = "HUB")]
+        name: String,
+        /// Leave the link even if the store is unreachable, attesting that the standby has not taken over
+        #[arg(long)]
+        force: bool,
+        /// Show the link without changing anything
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+impl Link {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let client = Client::of(global).waiting(STORE_WAIT);
+        match self {
+            Self::Create { name, from, archive, no_wait } => {
+                let link =
+                    client.send(api::create_link(&name, &api::CreateLinkRequest { from, archive })).await?;
+                status::print_link(
+                    &if no_wait { link } else { until_ready(&client, &name, global).await? },
+                    global,
+                )
+            }
+            Self::Status { name } => status::run(&client, name, global).await,
+            Self::Switchover(switchover) => Box::pin(switchover.run(&client, global)).await,
+            Self::Failover(failover) => Box::pin(failover.run(&client, global)).await,
+            Self::Receipt { name, number } => {
+                let last = client.send(api::show_link(&name)).await?.receipts.last().map(|it| it.id);
+                let number = number.or(last).ok_or_else(|| no_receipt(&name, "switchover or failover"))?;
+                status::print_receipt(&client.send(api::show_link_receipt(&name, number)).await?, global)
+            }
+            Self::Replay { name, number, selection } => {
+                let link = client.send(api::show_link(&name)).await?;
+                let last = link.receipts.iter().rfind(|it| it.kind == api::TransferKind::Failover);
+                let number = number.or(last.map(|it| it.id)).ok_or_else(|| no_receipt(&name, "failover"))?;
+                let window = api::ReplayRequest { failover: Some(number), ..api::ReplayRequest::default() };
+                Box::pin(selection.replay(&name, window, global)).await
+            }
+            Self::Delete { name, force, dry_run, consent } => {
+                let link = client.send(api::show_link(&name)).await?;
+                if dry_run {
+                    super::hint_dry_run(true, global);
+                    return status::print_link(&link, global);
+                }
+                consent
+                    .check(&format!("end the link of task hub {name:?} and discard the standby's copy"))?;
+                client.send(api::delete_link(&name, &api::DeleteLinkQuery { force })).await?;
+                if force && matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver) {
+                    global.hint(&format!(
+                        "if the hub stays frozen, delete the link in both clusters, then run on the owner: outlast hub thaw {name}"
+                    ));
+                }
+                until_removed(&client, &name, global).await
+            }
+        }
+    }
+}
+
+fn no_receipt(hub: &str, what: &str) -> Failed {
+    Failed::new(
+        Exit::NotFound,
+        &codes::LINK_NOT_FOUND,
+        format!("the link of task hub {hub:?} has had no {what}"),
+    )
+}
+
+/// The progress line of a link.
+fn activity(link: &HubLink) -> String {
+    let detail =
+        link.problem.as_ref().map(|it| cell::plain(&it.detail)).or(link.progress.as_ref().map(transferred));
+    let state = cell::plain(&link.state).replace('_', " ");
+    detail.map_or_else(|| state.clone(), |detail| format!("{state}: {detail}"))
+}
+
+/// Waits while a standby is catching up. Returns the link also if it stalls.
+async fn until_ready(client: &Client, hub: &str, global: &Global) -> Result<Document<HubLink>, Failed> {
+    let mut progressed = Instant::now();
+    let waiting = |link: &HubLink| {
+        if link.progress.is_some() && link.problem.is_none() {
+            progressed = Instant::now();
+        }
+        let is_catching_up = link.role == api::LinkRole::Standby
+            && matches!(
+                link.state,
+                LinkState::Joining | LinkState::Syncing | LinkState::Promoting | LinkState::SteppingDown
+            );
+        (is_catching_up && progressed.elapsed() < STALLED_MAX).then(|| activity(link))
+    };
+    follow_job(client, || api::show_link(hub), waiting, global).await
+}
+
+async fn until_removed(client: &Client, hub: &str, global: &Global) -> Result<Exit, Failed> {
+    let started = Instant::now();
+    while !client.send(api::show_link(hub)).await.is_err_and(|failed| failed.is(&codes::LINK_NOT_FOUND)) {
+        if started.elapsed() > STALLED_MAX {
+            global.hint(&format!("this cluster is still cleaning up: outlast link status {hub}"));
+            break;
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+    global.hint(&format!("the link of task hub {hub:?} has ended"));
+    output::print_done(&serde_json::json!({"schema": api::SCHEMA, "hub": hub, "deleted": true}), global)?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,100 @@
+//! Joins the pages of a list into one document.
+//!
+//! Its `next` is the cursor after the last item, and its `as_of` is that of the stalest page.
+
+use clap::builder::RangedU64ValueParser;
+use serde::de::DeserializeOwned;
+
+use super::instance::local::hint_age;
+use crate::args::Global;
+use crate::client::Client;
+use crate::failed::Failed;
+use crate::output::Document;
+
+/// The largest page that the server returns.
+const PAGE_MAX: usize = 1000;
+
+/// Parses `--limit`.
+pub(crate) fn at_least_one() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(1..)
+}
+
+/// Explains how to fetch the next page. The cursor is quoted because it may contain spaces.
+pub(crate) fn hint_cursor(next: Option<&str>, global: &Global) {
+    if let Some(next) = next {
+        global.hint(&format!("there may be more; continue with --cursor '{next}'"));
+    }
+}
+
+/// One page of a list response.
+pub(crate) trait Page: DeserializeOwned {
+    type Item: Clone;
+    /// The JSON field that holds the items.
+    const FIELD: &str;
+    /// The options that show more items.
+    const MORE: &str = "--all or --limit";
+
+    /// The items, the next cursor, and the age of a stale read.
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>);
+}
+
+impl Page for api::InstanceList {
+    type Item = api::Instance;
+    const FIELD: &str = "instances";
+
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.instances, self.next.as_deref(), self.as_of.as_ref())
+    }
+}
+
+impl Page for api::EntityList {
+    type Item = api::Entity;
+    const FIELD: &str = "entities";
+
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.entities, self.next.as_deref(), self.as_of.as_ref())
+    }
+}
+
+impl Page for api::History {
+    type Item = api::HistoryEvent;
+    const FIELD: &str = "events";
+    const MORE: &str = "--limit";
+
+    fn parts(&self) -> (&[Self::Item], Option<&str>, Option<&api::AsOf>) {
+        (&self.events, self.next.as_deref(), self.as_of.as_ref())
+    }
+}
+
+/// Reads up to `limit` items, with a hint if there are more or if they are stale.
+pub(crate) async fn read<P: Page>(
+    limit: usize,
+    request: impl Fn(api::PageQuery) -> api::Request<P>,
+    global: &Global,
+) -> Result<Document<Vec<Document<P::Item>>>, Failed> {
+    let client = Client::of(global);
+    let (mut items, mut cursor) = (Vec::new(), None);
+    let mut stalest: Option<Document<api::AsOf>> = None;
+    loop {
+        let size = (limit - items.len()).clamp(1, PAGE_MAX);
+        let page = client.send(request(api::PageQuery { limit: Some(size), cursor })).await?;
+        let (more, next, as_of) = page.parts();
+        items.extend(page.items(P::FIELD, more));
+        let as_of = as_of.map(|as_of| page.field("as_of", as_of));
+        stalest = as_of.into_iter().chain(stalest).max_by_key(|it| it.age_ms.unwrap_or(u64::MAX));
+        cursor = next.map(str::to_owned);
+        if cursor.is_none() || items.len() >= limit {
+            break;
+        }
+    }
+    let mut list = Document::list(P::FIELD, items);
+    if let Some(next) = cursor {
+        global.hint(&format!("showing the first {limit}; use {} to see more", P::MORE));
+        list.annotate("next", next);
+    }
+    hint_age(stalest.as_deref(), global);
+    if let Some(as_of) = stalest {
+        list.annotate("as_of", as_of.json);
+    }
+    Ok(list)
+}

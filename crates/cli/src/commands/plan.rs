@@ -1,0 +1,114 @@
+//! `outlast cluster plan`: fault-tolerance analysis and pending replica moves.
+//!
+//! A failure is tolerated if every Raft group keeps its quorum.
+
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, Look, cell, column, wide};
+
+/// The number of blocked moves that are listed individually.
+const BLOCKED_MAX: usize = 5;
+/// Column width for lists of domains.
+const NAMES_WIDTH: usize = 60;
+
+const LEVELS: &[Column<api::LevelTolerance>] = &[
+    column("LEVEL", |it, _| cell::plain(&it.level)),
+    column("SINGLE FAILURES", |it, _| format!("{} of {} tolerated", it.survived, it.domains.len())),
+    column("DOUBLE FAILURES", |it, _| format!("{} of {} tolerated", it.pairs_survived, it.pairs)),
+    column("QUORUM DEPENDS ON", |it, _| domains(it, |domain| domain.stops > 0)),
+    column("NO REPLACEMENT FOR", |it, _| domains(it, |domain| !domain.fits_elsewhere)),
+    wide("PAIRS THAT LOSE QUORUM", |it, _| {
+        cell::short(&cell::list(it.fatal_pairs.iter().map(|pair| pair.join("+"))), NAMES_WIDTH)
+    }),
+];
+
+const HUBS: &[Column<api::HubTolerance>] = &[
+    column("HUB", |it, _| hub_name(it.hub.as_deref())),
+    column("SURVIVE", |it, _| cell::plain(&it.survive)),
+    column("REPLICAS", |it, _| cell::plain(&it.replicas)),
+    column("LOSES QUORUM AFTER", |it, _| match it.losses {
+        0 => "already lost".to_owned(),
+        1 => "1 node failure".to_owned(),
+        losses => format!("{losses} node failures"),
+    }),
+];
+
+const MOVES: &[Column<api::PlannedMove>] = &[
+    column("HUB", |it, _| hub_name(it.hub.as_deref())),
+    column("PARTITION", |it, _| cell::plain(&it.partition)),
+    column("TO NODES", |it, _| cell::list(&it.nodes)),
+    column("REASON", |it, _| cell::plain(&it.why)),
+];
+
+fn hub_name(hub: Option<&str>) -> String {
+    // No hub can have this name.
+    cell::plain(&hub.unwrap_or("(catalog)"))
+}
+
+fn domains(level: &api::LevelTolerance, filter: fn(&api::DomainLoss) -> bool) -> String {
+    let names = level.domains.iter().filter(|it| filter(it)).map(|it| it.domain.as_str());
+    cell::short(&cell::list(names.map(|name| if name.is_empty() { "(unnamed)" } else { name })), NAMES_WIDTH)
+}
+
+pub(crate) async fn run(global: &Global) -> Result<Exit, Failed> {
+    let plan = Client::of(global).send(api::show_cluster_plan()).await?;
+    output::print(&text(&plan, &Look::of(global)))?;
+    super::node::hint_cached(plan.cached_at.as_deref(), global);
+    plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
+    for api::StuckReplica { hub, partition, node, why } in plan.blocked.iter().take(BLOCKED_MAX) {
+        let (hub, why) = (hub_name(hub.as_deref()), cell::plain(why));
+        global.hint(&format!("partition {partition} of {hub} cannot leave node {node}: {why}"));
+    }
+    if plan.blocked.len() > BLOCKED_MAX {
+        global.hint(&format!("{} more moves are blocked; see -o json", plan.blocked.len() - BLOCKED_MAX));
+    }
+    Ok(Exit::Done)
+}
+
+/// Tables of levels, hubs and any moves. `-o jsonl` and `-o ids` list only the levels.
+fn text(plan: &Document<api::ClusterPlan>, look: &Look) -> String {
+    let mut parts = vec![output::format_list(&plan.json, &plan.items("levels", &plan.levels), LEVELS, look)];
+    if matches!(look.form, Form::Table | Form::Wide) {
+        parts.push(output::format_list(&plan.json, &plan.items("hubs", &plan.hubs), HUBS, look));
+        if !plan.moves.is_empty() {
+            parts.push(output::format_list(&plan.json, &plan.items("moves", &plan.moves), MOVES, look));
+        }
+    }
+    parts.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_plan_is_three_tables() {
+        let json = json!({
+            "schema": 1, "nodes": 3, "warnings": [], "blocked": [],
+            "levels": [
+                { "level": "node", "survived": 2, "pairs": 3, "pairs_survived": 0, "fatal_pairs": [["b", "c"]],
+                  "domains": [
+                      { "domain": "a", "nodes": 1, "replicas": 2, "stops": 1, "fits_elsewhere": false },
+                      { "domain": "b", "nodes": 1, "replicas": 1, "stops": 0, "fits_elsewhere": true },
+                      { "domain": "", "nodes": 1, "replicas": 1, "stops": 0, "fits_elsewhere": true },
+                  ] },
+            ],
+            "hubs": [{ "replicas": 1, "losses": 1 }, { "hub": "h", "survive": "zone", "replicas": 3, "losses": 2 }],
+            "moves": [{ "partition": 0, "nodes": [1, 2], "why": "missing" }],
+        });
+        let look = |form| Look { form, is_utc: true, now: Some(jiff::Timestamp::UNIX_EPOCH) };
+        let plan = Document { value: serde_json::from_value(json.clone()).unwrap(), json };
+        let expected = "LEVEL  SINGLE FAILURES   DOUBLE FAILURES   QUORUM DEPENDS ON  NO REPLACEMENT FOR\n\
+                        node   2 of 3 tolerated  0 of 3 tolerated  a                  a\n\n\
+                        HUB        SURVIVE  REPLICAS  LOSES QUORUM AFTER\n\
+                        (catalog)  -        1         1 node failure\n\
+                        h          zone     3         2 node failures\n\n\
+                        HUB        PARTITION  TO NODES  REASON\n\
+                        (catalog)  0          1, 2      missing\n";
+        assert_eq!(text(&plan, &look(Form::Table)), expected);
+        assert_eq!(serde_json::from_str::<Value>(&text(&plan, &look(Form::Json))).unwrap(), plan.json);
+    }
+}

@@ -1,0 +1,63 @@
+//! `outlast service logs`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, cell};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Arguments of `outlast service logs`.
+#[derive(Debug, Args)]
+pub(crate) struct Logs {
+    /// Service name
+    name: String,
+    /// Only the instance on this node
+    #[arg(long)]
+    node: Option<String>,
+    /// Number of lines per node
+    #[arg(long, value_name = "LINES", default_value_t = 100)]
+    tail: u16,
+    /// Keep printing new output
+    #[arg(short, long)]
+    follow: bool,
+}
+
+impl Logs {
+    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
+        let mut query = api::ServiceLogQuery { node: self.node, tail: Some(self.tail), cursor: None };
+        let mut unreachable = Vec::new();
+        loop {
+            let logs = client.send(api::service_logs(&self.name, &query)).await?;
+            if global.output == Form::Json && !self.follow {
+                output::print_done(&logs.json, global)?;
+            } else {
+                output::print(
+                    &logs.lines.iter().map(|line| format_line(line, global.output)).collect::<String>(),
+                )?;
+            }
+            for node in logs.unreachable.iter().filter(|node| !unreachable.contains(*node)) {
+                global.hint(&format!("node {} did not respond, so its output is missing", cell::plain(node)));
+            }
+            if !self.follow {
+                return Ok(Exit::Done);
+            }
+            (query.cursor, query.tail) = (Some(logs.value.next), Some(u16::MAX));
+            unreachable = logs.value.unreachable;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn format_line(line: &api::ServiceLogLine, form: Form) -> String {
+    match form {
+        Form::Json | Form::Jsonl => format!("{}\n", serde_json::json!(line)),
+        Form::Table | Form::Wide | Form::Ids => {
+            cell::plain(&format!("{} | {}", line.node, line.text.replace('\t', "    "))) + "\n"
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! `outlast upgrade`: follows and controls rolling upgrades, and the rise of the cluster version.
+
+mod next;
+mod progress;
+mod start;
+
+use api::{UpgradeAction, UpgradeState};
+use clap::{Args, Subcommand};
+
+pub(crate) use self::start::{UpgradeCluster, UpgradeService};
+use super::consent::Consent;
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, cell, column};
+
+/// Subcommands of `outlast upgrade`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Upgrade {
+    /// Show the cluster version, whatever keeps it from rising, and recent rolling upgrades
+    Status {
+        /// Show only the rolling upgrade with this id
+        id: Option<u32>,
+    },
+    /// Stop no further process until the upgrade is resumed
+    Pause(Target),
+    /// Continue a paused upgrade or rollback
+    Resume(Followed),
+    /// Return to the previous version, one upgrade domain at a time
+    Rollback(Followed),
+    /// End an upgrade that can neither finish nor roll back
+    Abort {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Wait until nodes can restart safely, and print them. For systemd, Kubernetes and scripts
+    Next(next::Next),
+    /// Keep the cluster version from rising, so that nodes can still be rolled back
+    Hold,
+    /// Let the cluster version rise once every node supports it. This ends rollback
+    Finalize {
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// Act on the last upgrade of this service, with the deployer role [default: the current upgrade]
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Followed {
+    #[command(flatten)]
+    target: Target,
+    /// Return at once instead of following the progress
+    #[arg(long)]
+    no_wait: bool,
+}
+
+const FIELDS: &[Column<api::UpgradeStatus>] = &[
+    column("CLUSTER VERSION", |it, _| cell::plain(&it.version)),
+    column("NODE SUPPORTS", |it, _| cell::plain(&it.supported)),
+    column("HELD BY", |it, _| cell::plain(&it.held_by)),
+    column("WAITING FOR", |it, _| cell::list(&it.waiting_for)),
+];
+
+impl Upgrade {
+    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let client = Client::of(global);
+        let (action, Followed { target, no_wait }) = match self {
+            Self::Status { id: None } => return show_status(api::show_upgrade(), global).await,
+            Self::Status { id: Some(id) } => {
+                return progress::show(&client.send(api::show_rolling_upgrade(id)).await?, global);
+            }
+            Self::Hold => return show_status(api::hold_upgrade(), global).await,
+            Self::Finalize { consent } => {
+                consent.check("finalize the upgrade, after which the previous release cannot run")?;
+                return show_status(api::finalize_upgrade(), global).await;
+            }
+            Self::Next(next) => return next.run(&client, global).await,
+            Self::Pause(target) => (UpgradeAction::Pause, Followed { target, no_wait: true }),
+            Self::Resume(followed) => (UpgradeAction::Resume, followed),
+            Self::Rollback(followed) => (UpgradeAction::Rollback, followed),
+            Self::Abort { target, consent } => {
+                consent.check("abort the upgrade, which leaves nodes on mixed binaries or reverts a whole service at once")?;
+                (UpgradeAction::Abort, Followed { target, no_wait: true })
+            }
+        };
+        let body = api::UpgradeActionRequest { action };
+        let request = match &target.service {
+            Some(name) => api::control_service_upgrade(name, &body),
+            None => api::control_upgrade(&body),
+        };
+        progress::follow(&client, &client.send(request).await?, no_wait, global).await
+    }
+}
+
+async fn show_status(request: api::Request<api::UpgradeStatus>, global: &Global) -> Result<Exit, Failed> {
+    let status = Client::of(global).send(request).await?;
+    output::show(&status, FIELDS, global)?;
+    if matches!(global.output, Form::Table | Form::Wide) && !status.upgrades.is_empty() {
+        output::print("\n")?;
+        output::show_list(&status, "upgrades", &status.upgrades, progress::COLUMNS, global)?;
+    }
+    let is_open =
+        |state| !matches!(state, UpgradeState::Completed | UpgradeState::RolledBack | UpgradeState::Aborted);
+    if let Some(open) = status.upgrades.iter().find(|it| is_open(it.state)) {
+        progress::hint(open, global);
+        return Ok(Exit::Done);
+    }
+    global.hint(match (status.version < status.supported, status.held_by.is_some()) {
+        (true, true) => "rollback is possible until you run: outlast upgrade finalize",
+        (true, false) => "the version rises, and rollback ends, as soon as every node supports it",
+        (false, true) => "this node's version is already in effect; the hold applies to the next one",
+        (false, false) => "this node's version is in effect",
+    });
+    Ok(Exit::Done)
+}

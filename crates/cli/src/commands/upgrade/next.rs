@@ -1,0 +1,57 @@
+//! `outlast upgrade next`: the health and quorum gate for tools that restart nodes themselves.
+
+use std::time::{Duration, Instant};
+
+use api::{UpgradeStep, UpgradeStepKind};
+use clap::Args;
+use runtime::observe::codes;
+
+use crate::args::{Global, duration};
+use crate::client::Client;
+use crate::commands::backup::progress::follow_job;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, cell, column};
+
+/// Arguments of `outlast upgrade next`.
+#[derive(Debug, Args)]
+pub(crate) struct Next {
+    /// Wait until this node may restart. This also works without an upgrade
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Exit with code 8 if no node may restart within this time
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = duration::parse)]
+    timeout: Duration,
+}
+
+const FIELDS: &[Column<UpgradeStep>] = &[
+    column("ACTION", |it, _| cell::plain(&it.action)),
+    column("NODES", |it, _| cell::list(&it.nodes)),
+    column("DETAIL", |it, _| cell::plain(&it.detail)),
+];
+
+impl Next {
+    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
+        let (query, started) = (api::UpgradeStepQuery { node: self.node }, Instant::now());
+        let waiting = |step: &UpgradeStep| {
+            (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout)
+                .then(|| step.detail.clone())
+        };
+        // A wrong address fails at once. Only a later outage is waited out.
+        let mut step = client.send(api::next_upgrade_step(&query)).await?;
+        if waiting(&step).is_some() {
+            step = follow_job(client, || api::next_upgrade_step(&query), waiting, global).await?;
+        }
+        output::show(&step, FIELDS, global)?;
+        let code = match step.action {
+            UpgradeStepKind::Wait => &codes::UPGRADE_UNSAFE,
+            UpgradeStepKind::Stop => &codes::UPGRADE_FAILED,
+            UpgradeStepKind::Upgrade
+            | UpgradeStepKind::Rollback
+            | UpgradeStepKind::Restart
+            | UpgradeStepKind::Done => {
+                return Ok(Exit::Done);
+            }
+        };
+        Err(Failed::new(Exit::NotPassed, code, step.detail.clone()).not_happened("no node may restart now"))
+    }
+}

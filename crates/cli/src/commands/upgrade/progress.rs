@@ -1,0 +1,105 @@
+//! Prints a rolling upgrade, and follows it until it ends or needs an operator.
+
+use api::{RollingUpgrade, UpgradeNode, UpgradeState};
+use runtime::observe::codes;
+
+use crate::args::{Form, Global};
+use crate::client::Client;
+use crate::commands::backup::progress::follow_job;
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column, wide};
+
+pub(super) const COLUMNS: &[Column<RollingUpgrade>] = &[
+    column("UPGRADE", |it, _| cell::plain(&it.id)),
+    column("OF", |it, _| {
+        it.service.as_ref().map_or_else(|| "Outlast".to_owned(), |name| format!("service {name}"))
+    }),
+    column("TARGET", |it, _| format!("{:.12}", cell::plain(&it.target))),
+    column("STATE", |it, _| cell::plain(&it.state)),
+    column("UPGRADED", |it, _| upgraded(it)),
+    column("STARTED", |it, look| cell::time(&it.started_at, look)),
+    wide("BY", |it, _| cell::plain(&it.started_by)),
+    wide("POLICY", |it, _| cell::plain(&it.policy)),
+    column("DETAIL", |it, _| reason(it)),
+];
+
+const NODES: &[Column<UpgradeNode>] = &[
+    column("DOMAIN", |it, _| cell::plain(&it.domain)),
+    column("NODE", |it, _| cell::plain(&it.name)),
+    column("PREVIOUS", |it, _| format!("{:.12}", it.previous)),
+    column("STATE", |it, _| cell::plain(&it.state)),
+];
+
+fn upgraded(upgrade: &RollingUpgrade) -> String {
+    format!("{}/{}", upgrade.nodes.iter().filter(|it| it.state == "upgraded").count(), upgrade.nodes.len())
+}
+
+fn reason(upgrade: &RollingUpgrade) -> String {
+    cell::list(upgrade.failure.iter().chain(&upgrade.detail))
+}
+
+pub(super) fn show(upgrade: &Document<RollingUpgrade>, global: &Global) -> Result<Exit, Failed> {
+    output::show(upgrade, COLUMNS, global)?;
+    if matches!(global.output, Form::Table | Form::Wide) {
+        output::print("\n")?;
+        output::show_list(upgrade, "nodes", &upgrade.nodes, NODES, global)?;
+    }
+    hint(upgrade, global);
+    Ok(Exit::Done)
+}
+
+pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
+    global.hint(match upgrade.state {
+        UpgradeState::Planned => "dry run: nothing was changed",
+        UpgradeState::Upgrading | UpgradeState::RollingBack if upgrade.external => {
+            "get the nodes to restart with: outlast upgrade next"
+        }
+        UpgradeState::Upgrading | UpgradeState::RollingBack => {
+            "the cluster continues on its own; see: outlast upgrade status"
+        }
+        UpgradeState::Paused => {
+            "continue with `outlast upgrade resume`, or go back with `outlast upgrade rollback`"
+        }
+        UpgradeState::AwaitingFinalize => {
+            "`outlast upgrade rollback` is possible until you run: outlast upgrade finalize"
+        }
+        UpgradeState::Completed
+        | UpgradeState::RolledBack
+        | UpgradeState::Aborted
+        | UpgradeState::Unknown => return,
+    });
+}
+
+fn activity(upgrade: &RollingUpgrade) -> Option<String> {
+    let busy = upgrade.nodes.iter().find(|it| !["previous", "upgraded"].contains(&it.state.as_str()));
+    let stage = busy.map_or_else(|| "checking".to_owned(), |it| format!("{} domain {}", it.state, it.domain));
+    let (state, detail) =
+        (upgrade.state.as_str().replace('_', " "), upgrade.detail.as_ref().unwrap_or(&stage));
+    let is_running = matches!(upgrade.state, UpgradeState::Upgrading | UpgradeState::RollingBack);
+    is_running.then(|| format!("{state}, {} upgraded: {detail}", upgraded(upgrade)))
+}
+
+/// Fails unless the upgrade ends in the direction that it has now.
+pub(super) async fn follow(
+    client: &Client,
+    started: &Document<RollingUpgrade>,
+    no_wait: bool,
+    global: &Global,
+) -> Result<Exit, Failed> {
+    if no_wait || started.external || activity(started).is_none() {
+        return show(started, global);
+    }
+    let id = started.id;
+    global.hint(&format!("following upgrade {id}; it continues if you press Ctrl-C"));
+    let ended = follow_job(client, || api::show_rolling_upgrade(id), activity, global).await;
+    let ended = ended.map_err(|failed| failed.after_change(format!("upgrade {id} continues")))?;
+    show(&ended, global)?;
+    let effect = match ended.state {
+        UpgradeState::Completed | UpgradeState::AwaitingFinalize => return Ok(Exit::Done),
+        UpgradeState::RolledBack if started.state == UpgradeState::RollingBack => return Ok(Exit::Done),
+        UpgradeState::RolledBack => "the previous version runs on every node",
+        _ => "nodes may run different versions",
+    };
+    let happened = format!("upgrade {id} was {}: {}", ended.state.as_str().replace('_', " "), reason(&ended));
+    Err(Failed::new(Exit::NotPassed, &codes::UPGRADE_FAILED, happened).not_happened(effect))
+}

@@ -1,0 +1,40 @@
+//! The command line of `outlast`. This is not a stable API; applications use the `outlast-sdk` crate.
+//!
+//! `args` defines the arguments and `commands` executes them. `client` calls a server through its public HTTP API,
+//! `output` prints data, and `failed` prints errors.
+
+pub mod args;
+mod client;
+pub mod commands;
+mod demo;
+mod drill;
+pub mod endpoints;
+pub mod failed;
+pub mod net;
+pub mod output;
+mod shop;
+
+use std::process::ExitCode;
+
+use runtime::config::Loaded;
+
+use crate::args::{Cli, Global};
+use crate::failed::{Exit, Failed};
+
+/// Runs a server for `serve` and `dev`. The binary supplies it, so that this crate compiles beside the listeners.
+pub type RunNode = fn(Loaded, &Global) -> Result<Exit, Failed>;
+
+/// Parses the arguments of the process and executes the command.
+pub fn main(run_node: RunNode) -> ExitCode {
+    match Cli::read() {
+        Ok(cli) => match commands::run(cli, run_node) {
+            Ok(exit) => exit.into(),
+            Err(failed) => failed.report(),
+        },
+        Err(error) => {
+            // clap reports --help and --version as errors with exit code 0.
+            let _ = error.print();
+            ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
+        }
+    }
+}

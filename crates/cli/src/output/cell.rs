@@ -1,0 +1,117 @@
+//! Formats values as table cells.
+//!
+//! Names and payloads come from users, so control characters are replaced before they reach a terminal.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Look;
+
+/// Shown for an absent or empty value.
+const NOTHING: &str = "-";
+/// Length limit for a payload when one object is shown: about one screen.
+const LETTERS_MAX: usize = 2_000;
+
+/// Strings without quotes, everything else as JSON.
+pub(crate) fn plain(value: &impl Serialize) -> String {
+    match super::tolerant::to_value(value) {
+        Ok(Value::Null) => NOTHING.to_owned(),
+        Ok(Value::String(text)) if text.is_empty() => NOTHING.to_owned(),
+        Ok(Value::String(text)) => visible(&text),
+        Ok(other) => visible(&other.to_string()),
+        // The `Unknown` variant of an API enum, which stands for a newer server's value.
+        Err(_) => "unknown".to_owned(),
+    }
+}
+
+/// A comma-separated list.
+pub(crate) fn list(items: impl IntoIterator<Item: ToString>) -> String {
+    plain(&items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
+}
+
+/// A map, as `name: value, name: value`.
+pub(crate) fn pairs(map: &BTreeMap<String, String>) -> String {
+    list(map.iter().map(|(name, value)| format!("{name}: {value}")))
+}
+
+/// A value truncated to a column width.
+pub(crate) fn short(value: &impl Serialize, letters_max: usize) -> String {
+    let text = plain(value);
+    if text.chars().count() <= letters_max {
+        return text;
+    }
+    text.chars().take(letters_max.saturating_sub(1)).chain(['…']).collect()
+}
+
+/// A payload, truncated only if it would fill the screen.
+pub(crate) fn value(value: &impl Serialize) -> String {
+    let text = plain(value);
+    let Some((cut, _)) = text.char_indices().nth(LETTERS_MAX) else { return text };
+    let (begin, bytes) = (text.get(..cut).unwrap_or_default(), text.len());
+    format!("{begin}… ({bytes} bytes; use -o json for the full value)")
+}
+
+/// An optional RFC 3339 time, as an age unless `--utc` is set.
+pub(crate) fn time(value: &impl Serialize, look: &Look) -> String {
+    let text = plain(value);
+    match text.parse::<jiff::Timestamp>() {
+        Ok(time) if !look.is_utc => {
+            let now = look.now.unwrap_or_else(jiff::Timestamp::now);
+            age(now.as_second() - time.as_second())
+        }
+        Ok(_) | Err(_) => text,
+    }
+}
+
+/// Seconds in a single unit. Negative values are in the future.
+fn age(seconds: i64) -> String {
+    let sign = if seconds < 0 { "in " } else { "" };
+    let span = seconds.unsigned_abs();
+    let (count, unit) = match span {
+        0..120 => (span, "s"),
+        120..3_600 => (span / 60, "m"),
+        3_600..172_800 => (span / 3_600, "h"),
+        _ => (span / 86_400, "d"),
+    };
+    format!("{sign}{count}{unit}")
+}
+
+fn visible(text: &str) -> String {
+    text.chars().map(|letter| if letter.is_control() { '\u{fffd}' } else { letter }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ages_have_one_unit() {
+        let ages = [(5, "5s"), (119, "119s"), (120, "2m"), (3_600, "1h"), (172_800, "2d"), (-30, "in 30s")];
+        for (seconds, expected) in ages {
+            assert_eq!(age(seconds), expected);
+        }
+    }
+
+    #[test]
+    fn oversized_value_is_truncated_with_a_hint() {
+        let whole = "ä".repeat(LETTERS_MAX);
+        assert_eq!(value(&Value::from(whole.as_str())), whole);
+        let cut = value(&Value::from(whole.clone() + "ä"));
+        assert_eq!(cut, whole + "… (4002 bytes; use -o json for the full value)");
+    }
+
+    #[test]
+    fn time_reached_during_a_wait_is_shown_as_past() {
+        let look = Look { form: crate::args::Form::Table, is_utc: false, now: None };
+        let ended = jiff::Timestamp::now().to_string();
+        assert!(!time(&ended, &look).starts_with("in "));
+    }
+
+    #[test]
+    fn long_values_are_truncated_by_characters() {
+        assert_eq!(short(&Value::from("äöüäöü"), 4), "äöü…");
+        assert_eq!(short(&Value::from("abcd"), 4), "abcd");
+    }
+}

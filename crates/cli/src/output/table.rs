@@ -1,0 +1,46 @@
+//! Lays out tables with two spaces between columns, no borders and no trailing whitespace.
+//!
+//! The layout is the same with or without a terminal, so `grep` and `awk` see what the user sees.
+
+use comfy_table::presets::NOTHING;
+use comfy_table::{ContentArrangement, Table};
+
+use super::{Column, Document, Look};
+use crate::args::Form;
+
+/// A table with a row for each item.
+pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], look: &Look) -> String {
+    let columns = shown(columns, look);
+    let mut table = empty();
+    table.set_header(columns.iter().map(|column| column.title));
+    for item in items {
+        table.add_row(columns.iter().map(|column| (column.cell)(item, look)));
+    }
+    laid_out(&mut table)
+}
+
+/// A table with a line for each field of one item.
+pub(super) fn fields<T>(item: &T, columns: &[Column<T>], look: &Look) -> String {
+    let mut table = empty();
+    for column in shown(columns, look) {
+        table.add_row([column.title.to_lowercase(), (column.cell)(item, look)]);
+    }
+    laid_out(&mut table)
+}
+
+fn shown<'a, T>(columns: &'a [Column<T>], look: &Look) -> Vec<&'a Column<T>> {
+    columns.iter().filter(|column| [Form::Table, look.form].contains(&column.form)).collect()
+}
+
+fn empty() -> Table {
+    let mut table = Table::new();
+    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table
+}
+
+fn laid_out(table: &mut Table) -> String {
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
+    }
+    table.lines().map(|line| line.trim_end().to_owned() + "\n").collect()
+}

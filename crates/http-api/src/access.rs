@@ -1,0 +1,272 @@
+//! Handlers for credentials, approvals and the audit log.
+//!
+//! A token is generated here and returned once. Only its hash is stored.
+
+use api::{
+    Approval, ApprovalList, AuditEventList, AuditQuery, AuthMethod, Credential, CredentialCreated,
+    CredentialList, NewCredential, RoleName, SCHEMA,
+};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use engine::catalog::{
+    self, Approve, CREDENTIALS_MAX, Command, CreateCredential, CredentialView, Refusal, RemoveCredential,
+    Reply, Role,
+};
+use engine::time::Timestamp;
+use http::StatusCode;
+use node::access::{audited, barred};
+use node::credentials::{TOKEN_PREFIX, token_hash};
+use operations::admin::audit;
+use operations::admin::convert::{resolve_time, time};
+use runtime::auth::{Action, ROLES, Resource, authorize_credential, role_name};
+use runtime::observe::codes;
+
+use super::App;
+use super::extract::{Json, NamePath, NumberPath, Params, page_size};
+use super::permits::{Need, permit};
+use super::problem::Problem;
+use super::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use super::stale_reads::AgeMax;
+use super::stale_reads::ReadMode;
+
+/// Actor names that the audit log reserves for loopback callers, nodes, the cluster and the join token.
+const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        list => Need::Somewhere(Action::Secure),
+        create => Need::Somewhere(Action::Secure),
+        revoke => Need::Somewhere(Action::Secure),
+        approvals => Need::Node(Action::Recover),
+        approve => Need::Node(Action::Recover),
+        audit => Need::Node(Action::Secure),
+    }
+}
+
+/// Lists credentials.
+///
+/// A caller scoped to some task hubs sees only credentials limited to those hubs.
+#[route(
+    get, path = "/api/v1/credentials",
+    tag = "access", operation_id = "listCredentials",
+    responses((status = 200, body = CredentialList))
+)]
+async fn list(State(app): State<App>) -> Result<JsonBody<CredentialList>, Problem> {
+    let credentials = manageable_credentials(&app).await?;
+    Ok(JsonBody(CredentialList { schema: SCHEMA, credentials: credentials.iter().map(credential).collect() }))
+}
+
+/// Creates a credential.
+///
+/// The token is returned only in this response.
+#[route(
+    post, path = "/api/v1/credentials",
+    tag = "access", operation_id = "createCredential",
+    request_body = NewCredential,
+    responses((status = 201, body = CredentialCreated))
+)]
+async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Result<Response, Problem> {
+    // A certificate can have several names and authenticates as the first matching credential. A new
+    // credential could therefore override its holder's permissions on other hubs.
+    let touched = if new.proof == AuthMethod::Certificate { &[] } else { new.hubs.as_slice() };
+    authorize_credential(&app.caller()?, touched)?;
+    if new.roles.len() > ROLES.len() {
+        return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
+    }
+    if RESERVED_NAMES.contains(&new.name.as_str()) {
+        let detail = format!("the name {:?} is reserved by the audit log; choose another", new.name);
+        return Err(Problem::new(&codes::BODY_INVALID, detail));
+    }
+    if new.app.as_deref() == Some("") {
+        return Err(Problem::new(
+            &codes::CREDENTIAL_INVALID,
+            "app must not be empty; omit it to use the credential's name",
+        ));
+    }
+    let expires = new.expires_at.as_deref().map(|text| {
+        let time = resolve_time("expires_at", text, app.backend.wall());
+        time.map_err(|error| Problem::new(&codes::BODY_INVALID, error.to_string()))
+    });
+    // Two ids are 256 random bits.
+    let token = (new.proof == AuthMethod::Token)
+        .then(|| format!("{TOKEN_PREFIX}{}{}", app.backend.fresh_id(), app.backend.fresh_id()));
+    let command = Command::CreateCredential(CreateCredential {
+        name: new.name.clone(),
+        secret_hash: token.as_deref().map(|token| token_hash(token).to_vec()).unwrap_or_default().into(),
+        roles: new.roles.into_iter().map(|name| role(name).into()).collect(),
+        hubs: new.hubs,
+        app: new.app.unwrap_or_default(),
+        expires: expires.transpose()?.map(Into::into),
+    });
+    change(&app, command, &new.name).await?;
+    let created = CredentialCreated { schema: SCHEMA, name: new.name, token };
+    Ok((StatusCode::CREATED, JsonBody(created)).into_response())
+}
+
+/// Revokes a credential.
+///
+/// All nodes reject it within seconds and end its open calls.
+#[route(
+    delete, path = "/api/v1/credentials/{name}",
+    tag = "access", operation_id = "revokeCredential",
+    params(("name" = String, Path)),
+    responses((status = 204, description = "Revoked"))
+)]
+async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<StatusCode, Problem> {
+    let is_for_all = authorize_credential(&app.caller()?, &[]).is_ok();
+    if !is_for_all && manageable_credentials(&app).await?.iter().all(|known| known.name != name) {
+        return Err(refused(Refusal::NotFound, &name, 0));
+    }
+    change(&app, Command::RemoveCredential(RemoveCredential { name: name.clone() }), &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The credentials that the caller may manage.
+async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
+    let caller = app.caller()?;
+    permit(&caller, Need::Somewhere(Action::Secure), "")?;
+    let mut credentials = app.backend.credentials().await?;
+    credentials.retain(|known| authorize_credential(&caller, &known.hubs).is_ok());
+    Ok(credentials)
+}
+
+async fn change(app: &App, command: Command, name: &str) -> Result<(), Problem> {
+    let reply = app.backend.change_access(audited(app.caller()?.name(), command)).await?;
+    let Reply::Refused(refusal) = reply else { return Ok(()) };
+    let count = if refusal == Refusal::Invalid { app.backend.credentials().await?.len() } else { 0 };
+    Err(refused(refusal, name, count))
+}
+
+/// Explains a rejected credential change. `count` is the number of existing credentials.
+fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
+    match refusal {
+        Refusal::NotFound => {
+            Problem::new(&codes::CREDENTIAL_NOT_FOUND, format!("there is no credential {name:?}"))
+        }
+        Refusal::Exists => Problem::new(&codes::CREDENTIAL_EXISTS, format!("{name:?} exists")),
+        Refusal::Invalid if count >= CREDENTIALS_MAX as usize => {
+            let detail = format!(
+                "the limit of {count} credentials is reached; find expired ones with `outlast \
+                 credential list` and remove them with `outlast credential revoke NAME`"
+            );
+            Problem::new(&codes::CREDENTIAL_INVALID, detail)
+        }
+        _ => Problem::new(&codes::CREDENTIAL_INVALID, format!("credential {name:?} is invalid")),
+    }
+}
+
+/// Lists open two-person approval requests.
+#[route(
+    get, path = "/api/v1/approvals",
+    tag = "access", operation_id = "listApprovals",
+    responses((status = 200, body = ApprovalList))
+)]
+async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
+    app.allow(Action::Recover, Resource::Node)?;
+    let now = app.backend.wall();
+    let mut waiting = app.node()?.approvals().await?;
+    waiting.retain(|row| Timestamp::from(row.expires) > now);
+    Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
+}
+
+/// Approves another person's request.
+///
+/// The requester must then repeat the operation.
+#[route(
+    post, path = "/api/v1/approvals/{number}",
+    tag = "access", operation_id = "approve",
+    params(("number" = u64, Path)),
+    responses((status = 204, description = "Approved"))
+)]
+async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
+    app.allow(Action::Recover, Resource::Node)?;
+    let approve = audited(app.caller()?.name(), Command::Approve(Approve { number }));
+    match app.backend.change_access(approve).await? {
+        Reply::Refused(Refusal::NotFound) => {
+            let detail = format!("approval request {number} does not exist or has expired");
+            Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, detail))
+        }
+        Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
+        _ => Ok(StatusCode::NO_CONTENT),
+    }
+}
+
+/// Lists audit events.
+///
+/// Each event's hash covers the previous one.
+#[route(
+    get, path = "/api/v1/audit",
+    tag = "access", operation_id = "listDeeds",
+    params(AuditQuery, AgeMax),
+    responses((status = 200, body = AuditEventList))
+)]
+async fn audit(
+    State(app): State<App>,
+    Params(query): Params<AuditQuery>,
+    read_mode: ReadMode,
+) -> Result<JsonBody<AuditEventList>, Problem> {
+    app.allow(Action::Secure, Resource::Node)?;
+    let (after, limit) = (query.after.unwrap_or(0), page_size(query.limit)?);
+    if i64::try_from(after).is_err() {
+        return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
+    }
+    let read = Box::pin(async {
+        let page = app.node()?.audit_events(after, limit).await?;
+        // Names are optional, so a failed layout read must not hide the log.
+        Ok((page, app.backend.layout().await.unwrap_or_default()))
+    });
+    let ((page, layout), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
+    let events = page.audit_events.iter().map(|view| audit::to_event(view, &layout)).collect();
+    Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of }))
+}
+
+fn role(name: RoleName) -> Role {
+    match name {
+        RoleName::Viewer => Role::Viewer,
+        RoleName::Worker => Role::Worker,
+        RoleName::Client => Role::Client,
+        RoleName::Operator => Role::Operator,
+        RoleName::RecoveryAdmin => Role::RecoveryAdmin,
+        RoleName::SecurityAdmin => Role::SecurityAdmin,
+        RoleName::Deployer => Role::Deployer,
+    }
+}
+
+pub(super) fn credential(view: &CredentialView) -> Credential {
+    let has = |role: &Role| view.roles.contains(role);
+    Credential {
+        name: view.name.clone(),
+        proof: if !view.oidc_grants.is_empty() {
+            "oidc"
+        } else if view.secret_hash.is_empty() {
+            "certificate"
+        } else {
+            "token"
+        }
+        .to_owned(),
+        roles: ROLES.into_iter().filter(has).map(|role| role_name(role).to_owned()).collect(),
+        hubs: view.hubs.clone(),
+        app: view.app.clone(),
+        created_at: time(view.created),
+        expires_at: view.expires.map(time),
+    }
+}
+
+fn approval(row: catalog::Approval) -> Approval {
+    let catalog::Approval { number, by, verb, on, detail, expires, approved_by } = row;
+    Approval { number, by, verb, on, detail, expires_at: time(expires.into()), approved_by }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credential_limit_error_explains_how_to_free_a_slot() {
+        let told = |count| refused(Refusal::Invalid, "ann", count).detail().to_owned();
+        assert!(told(1_000).starts_with("the limit of 1000 credentials is reached; find expired"));
+        assert_eq!(told(999), "credential \"ann\" is invalid");
+    }
+}

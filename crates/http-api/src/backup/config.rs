@@ -1,0 +1,208 @@
+//! Sets backup locations, directly or as steps of a cluster specification.
+
+use api::{BackupChange, BackupDryRun, BackupLocation, BackupSpec, PlannedChange, SCHEMA, Specification};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::catalog::backup::{KEEP_DAYS, KEEP_DAYS_MAX, SetBackup};
+use engine::catalog::{Command, HubView};
+use node::HubError;
+use node::layout::Layout;
+use operations::admin::lookup::find_hub;
+use operations::admin::planner::{Step, check_unlocked};
+use operations::backup::Location;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
+
+use crate::App;
+use crate::extract::{HubPath, Json, Params};
+use crate::permits::Need;
+use crate::problem::Problem;
+use crate::route_table::{Route, declare_routes, route};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        set_default => Need::Node(Action::Recover),
+        set => Need::Node(Action::Recover),
+    }
+}
+
+/// Sets or clears the default backup location.
+///
+/// New task hubs receive it, and so do existing ones that were never configured. Other hubs keep their location.
+#[route(
+    put, path = "/api/v1/backup",
+    tag = "backup", operation_id = "setDefaultBackup",
+    params(BackupDryRun),
+    request_body = BackupSpec,
+    responses((status = 200, body = BackupChange))
+)]
+async fn set_default(
+    State(app): State<App>,
+    Params(query): Params<BackupDryRun>,
+    Json(spec): Json<BackupSpec>,
+) -> Result<JsonBody<BackupChange>, Problem> {
+    Box::pin(change(&app, None, &spec, query.dry_run)).await.map(JsonBody)
+}
+
+/// Enables, changes or disables the backup of a task hub.
+///
+/// The store is probed first. A new location starts a new archive.
+#[route(
+    put, path = "/api/v1/hubs/{hub}/backup",
+    tag = "backup", operation_id = "setBackup",
+    params(("hub" = String, Path), BackupDryRun),
+    request_body = BackupSpec,
+    responses((status = 200, body = BackupChange))
+)]
+async fn set(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    Params(query): Params<BackupDryRun>,
+    Json(spec): Json<BackupSpec>,
+) -> Result<JsonBody<BackupChange>, Problem> {
+    Box::pin(change(&app, Some(hub), &spec, query.dry_run)).await.map(JsonBody)
+}
+
+async fn change(
+    app: &App,
+    hub: Option<String>,
+    spec: &BackupSpec,
+    dry_run: bool,
+) -> Result<BackupChange, Problem> {
+    app.allow(Action::Recover, Resource::Node)?;
+    let (service, layout) = (app.backup()?, app.backend.layout().await?);
+    service.require_edition().await?;
+    if let Err(locked) = check_unlocked(&layout)
+        && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default())
+    {
+        return Err(locked.into());
+    }
+    let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {
+        Some(view) if view.deleted.is_some() => return Err(HubError::Deleted(view.name.clone()).into()),
+        Some(view) => setting_of(view),
+        None => app.node()?.backups().await?.default,
+    };
+    let mut command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
+    check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
+    let (before, after) = (current.as_ref().and_then(location), location(&command));
+    if !dry_run {
+        probe(app, &mut command).await?;
+        service.set_backup(command, app.caller()?.name()).await?;
+    }
+    let inherits =
+        |view: &&HubView| hub.is_none() && after.is_some() && !view.volatile && setting_of(view).is_none();
+    let inherited_by = layout.hubs.iter().filter(inherits).map(|view| view.name.clone()).collect();
+    Ok(BackupChange { schema: SCHEMA, hub, before, after, inherited_by, applied: !dry_run })
+}
+
+pub(super) fn location(setting: &SetBackup) -> Option<BackupLocation> {
+    (!setting.url.is_empty())
+        .then(|| BackupLocation { url: setting.url.clone(), keep_days: setting.keep_days })
+}
+
+/// `None` if the hub was never configured, and so would receive a cluster default.
+fn setting_of(view: &HubView) -> Option<SetBackup> {
+    let config = Some(&view.backup).filter(|it| it.generation > 0)?;
+    Some(SetBackup { url: config.url.clone(), keep_days: config.keep_days, ..SetBackup::default() })
+}
+
+fn command(hub: &str, spec: &BackupSpec, current: Option<&SetBackup>) -> Result<SetBackup, Problem> {
+    let disable = SetBackup { hub: hub.to_owned(), ..SetBackup::default() };
+    let keep_days = spec.keep_days.or(current.and_then(location).map(|it| it.keep_days)).unwrap_or(KEEP_DAYS);
+    if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
+        return Err(Problem::new(&codes::BODY_INVALID, format!("keep_days must be 1 to {KEEP_DAYS_MAX}")));
+    }
+    if spec.to.is_empty() {
+        return Ok(disable);
+    }
+    Ok(SetBackup { url: spec.to.parse::<Location>()?.url().to_owned(), keep_days, ..disable })
+}
+
+fn check_persisted(command: &SetBackup, is_volatile: bool) -> Result<(), Problem> {
+    if is_volatile && !command.url.is_empty() {
+        let detail = format!("task hub {:?} is volatile, so it cannot be backed up", command.hub);
+        return Err(Problem::new(&codes::VOLATILE_HUB_NOT_BACKED_UP, detail));
+    }
+    Ok(())
+}
+
+async fn probe(app: &App, command: &mut SetBackup) -> Result<(), Problem> {
+    if !command.url.is_empty() {
+        *command = app.backup()?.prepare_enable(&command.hub, &command.url, command.keep_days).await?;
+    }
+    Ok(())
+}
+
+/// The steps for a specification's `backup` keys. They must follow the steps that create hubs.
+pub(crate) async fn plan_specification(
+    app: &App,
+    layout: &Layout,
+    wanted: &Specification,
+) -> Result<Vec<Step>, Problem> {
+    let mut steps = Vec::new();
+    for (name, hub) in &wanted.hubs {
+        if let Some(spec) = hub.backup.as_ref().filter(|_| !hub.deleted) {
+            let is_volatile =
+                hub.volatile == Some(true) || find_hub(layout, name).is_ok_and(|it| it.volatile);
+            check_persisted(&command(name, spec, None)?, is_volatile)?;
+            steps.extend(step(name, spec, find_hub(layout, name).ok().and_then(setting_of).as_ref())?);
+        }
+    }
+    if let Some(spec) = &wanted.backup {
+        steps.extend(step("", spec, Some(&app.node()?.backups().await?.default.unwrap_or_default()))?);
+    }
+    Ok(steps)
+}
+
+fn step(hub: &str, spec: &BackupSpec, current: Option<&SetBackup>) -> Result<Option<Step>, Problem> {
+    let set = command(hub, spec, current)?;
+    if current.is_some_and(|it| (&it.url, it.keep_days) == (&set.url, set.keep_days)) {
+        return Ok(None);
+    }
+    let danger = match current.and_then(location).filter(|_| !hub.is_empty()) {
+        Some(_) if set.url.is_empty() => Some("later writes cannot be restored"),
+        Some(before) if before.url != set.url => Some("earlier restore points stay at the old location"),
+        Some(before) if before.keep_days > set.keep_days => Some("older restore points are deleted"),
+        Some(_) | None => None,
+    };
+    let change = PlannedChange {
+        verb: if set.url.is_empty() { "disable-backup" } else { "enable-backup" }.to_owned(),
+        on: if hub.is_empty() { "cluster" } else { hub }.to_owned(),
+        detail: location(&set).map(|it| format!("{}, keep {}d", it.url, it.keep_days)).unwrap_or_default(),
+        danger: danger.map(str::to_owned),
+    };
+    Ok(Some((change, vec![Command::SetBackup(set)])))
+}
+
+/// Authorizes the backup steps of a plan that is about to be applied, and probes their stores.
+pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<(), Problem> {
+    for (_, commands) in steps {
+        for command in commands {
+            if let Command::SetBackup(set) = command {
+                app.allow(Action::Recover, Resource::Node)?;
+                probe(app, set).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_specification_keeps_an_omitted_retention_and_marks_what_loses_restore_points() {
+        let current = SetBackup { url: "file:///b".to_owned(), keep_days: 30, ..SetBackup::default() };
+        let plan = |to: &str, keep_days| {
+            step("orders", &BackupSpec { to: to.to_owned(), keep_days }, Some(&current))
+        };
+        let is_dangerous = |to, days| plan(to, days).unwrap().map(|(change, _)| change.danger.is_some());
+        assert_eq!(is_dangerous("file:///b", None), None);
+        assert_eq!(is_dangerous("file:///b", Some(31)), Some(false));
+        for (to, days) in [("file:///b", Some(7)), ("file:///c", None), ("", None)] {
+            assert_eq!(is_dangerous(to, days), Some(true), "{to}");
+        }
+        assert!(plan("file:///b", Some(0)).is_err() && plan("b", None).is_err());
+    }
+}

@@ -1,0 +1,80 @@
+//! Resolves a hub, partition or name to the nodes that host it.
+//!
+//! The response comes from this node's routing state, so it adds no catalog load and works without the
+//! catalog. A caller that finds it stale sets `not_at` to force a refresh.
+
+use api::{ResolveQuery, ResolvedPartitions, SCHEMA};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::catalog::HubView;
+use engine::id::{EntityId, PartitionId};
+use node::layout::{Layout, VotersOf};
+use operations::admin::lookup::{find_hub, find_node};
+use runtime::auth::{Action, Resource};
+use runtime::observe::{codes, rfc3339};
+
+use super::convert;
+use crate::App;
+use crate::extract::{HubPath, Params, parse_id};
+use crate::permits::Need;
+use crate::problem::Problem;
+use crate::route_table::{Route, declare_routes, route};
+
+fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<PartitionId>, Problem> {
+    let mut meant: Vec<PartitionId> = match query.name.as_deref() {
+        None => (0..hub.partitions).map(PartitionId).collect(),
+        Some(name) => {
+            let id =
+                EntityId::parse(name).map_or_else(|_| parse_id(name), |it| Ok(it.as_instance().clone()))?;
+            vec![id.partition(hub.partitions)]
+        }
+    };
+    meant.retain(|partition| query.partition.is_none_or(|number| partition.0 == number));
+    if meant.is_empty() {
+        let told = format!("{:?} has no such partition, or the name belongs to a different one", hub.name);
+        return Err(Problem::new(&codes::PARTITION_NOT_FOUND, told));
+    }
+    Ok(meant)
+}
+
+pub(crate) fn routes() -> Vec<Route> {
+    declare_routes! {
+        resolve => Need::Hub(Action::Read),
+    }
+}
+
+/// Locates the replicas and leader of a partition or name.
+#[route(
+    get, path = "/api/v1/hubs/{hub}/resolve",
+    tag = "cluster", operation_id = "resolve",
+    params(("hub" = String, Path), ResolveQuery),
+    responses((status = 200, body = ResolvedPartitions))
+)]
+async fn resolve(
+    State(app): State<App>,
+    HubPath(name): HubPath,
+    Params(query): Params<ResolveQuery>,
+) -> Result<JsonBody<ResolvedPartitions>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&name))?;
+    let mut layout = match app.backend.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
+        Some(layout) => layout,
+        // The hub may be new. Only the catalog can confirm that it does not exist.
+        None => app.backend.layout().await?,
+    };
+    let hub = find_hub(&layout, &name)?;
+    let (id, meant) = (hub.id, selected_partitions(&query, hub)?);
+    if let Some(node) = &query.not_at {
+        let node = find_node(&layout, node)?.id;
+        let others = meant.iter().map(|partition| app.backend.await_other_leader((id, *partition), node));
+        futures_util::future::try_join_all(others).await?;
+        let (anew, heard_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+        layout = Layout { heard_at: heard_at.unwrap_or(anew.heard_at), ..anew };
+    }
+    let placements = meant.into_iter().filter_map(|partition| layout.placement(id, partition));
+    let partitions = placements.map(|placement| convert::partition(placement, &layout)).collect();
+    Ok(JsonBody(ResolvedPartitions {
+        schema: SCHEMA,
+        partitions,
+        as_of: rfc3339::since_1970(layout.heard_at),
+    }))
+}

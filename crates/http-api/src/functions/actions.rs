@@ -1,0 +1,195 @@
+//! Handlers for instance operations and `makeprimary`.
+//!
+//! 202 means the operation is durable. 410 means the instance has finished.
+
+use api::Instance;
+use axum::extract::State;
+use axum::response::Response;
+use engine::id::InstanceId;
+use engine::partition::command::{
+    Command, RaiseEvent, Restart, Resume, Rewind, StartOrchestration, Suspend, Terminate,
+};
+use engine::partition::effect::Reply;
+use http::StatusCode;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
+
+use super::call::{Call, Content};
+use super::payload::quoted;
+use super::{Refused, start};
+use crate::extract::{parse_id, parse_value};
+use crate::permits::Need;
+use crate::problem::Problem;
+use crate::route_table::{Route, declare_routes, route};
+use crate::routes::actions::refused;
+use crate::routes::instances::not_found;
+use crate::{App, leases};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        raise => Need::Hub(Action::Write),
+        terminate => Need::Hub(Action::Write),
+        suspend => Need::Hub(Action::Write),
+        resume => Need::Hub(Action::Write),
+        rewind => Need::Hub(Action::Write),
+        restart => Need::Hub(Action::Write),
+        claim => Need::Hub(Action::Administer),
+    }
+}
+
+/// Raises an external event. The body is the event data.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/raiseEvent/{event}",
+    tag = "instances", operation_id = "raiseEvent",
+    params(("id" = String, Path), ("event" = String, Path, min_length = 1, max_length = 1024), super::openapi::Addressing),
+    request_body(content = serde_json::Value),
+    responses((status = 202, description = "The event is buffered until the instance awaits it"))
+)]
+async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<StatusCode, Refused> {
+    let id = call.id()?;
+    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
+    let data = match content.json_only() {
+        Ok(data) => data,
+        // Like Durable Functions, report a missing or finished instance before a bad body.
+        Err(unreadable) => {
+            require_unfinished(&app, &call, &id).await?;
+            return Err(unreadable);
+        }
+    };
+    let command = Command::RaiseEvent(RaiseEvent {
+        instance: id.as_str().to_owned(),
+        request: None,
+        name: call.name("event")?,
+        input: parse_value("the event's data", Some(data))?,
+    });
+    accepted(&app, &call, id, command).await
+}
+
+/// Terminates an instance. Its sub-orchestrations keep running unless `recursive` is true.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/terminate",
+    tag = "instances", operation_id = "terminate",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why, super::openapi::Terminating),
+    responses((status = 202, description = "The termination is durable"))
+)]
+async fn terminate(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+    let id = call.id()?;
+    let output = call.get("reason").map(|reason| quoted(&ingress::as_reason(reason.to_owned())));
+    let recursive = call.flag("recursive")?.unwrap_or(false);
+    let instance = id.as_str().to_owned();
+    let command = Command::Terminate(Terminate { instance, request: None, output, recursive });
+    accepted(&app, &call, id, command).await
+}
+
+/// Suspends an instance.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/suspend",
+    tag = "instances", operation_id = "suspend",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance is suspended"))
+)]
+async fn suspend(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+    let id = call.id()?;
+    let instance = id.as_str().to_owned();
+    let command = Command::Suspend(Suspend { instance, request: None, reason: call.reason() });
+    accepted(&app, &call, id, command).await
+}
+
+/// Resumes a suspended instance.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/resume",
+    tag = "instances", operation_id = "resume",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance has not finished"))
+)]
+async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+    let id = call.id()?;
+    let instance = id.as_str().to_owned();
+    let command = Command::Resume(Resume { instance, request: None, reason: call.reason() });
+    accepted(&app, &call, id, command).await
+}
+
+/// Retries the failed steps of a failed instance.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/rewind",
+    tag = "instances", operation_id = "rewind",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Why),
+    responses((status = 202, description = "The instance has not finished"))
+)]
+async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+    let id = call.id()?;
+    let instance = id.as_str().to_owned();
+    let command = Command::Rewind(Rewind { instance, reason: call.reason(), ..Rewind::default() });
+    accepted(&app, &call, id, command).await
+}
+
+/// Restarts an instance with its original input, by default under a new ID.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/instances/{id}/restart",
+    tag = "instances", operation_id = "restart",
+    params(("id" = String, Path), super::openapi::Addressing, super::openapi::Restarting, super::openapi::Waiting),
+    responses((status = 202, body = super::payload::CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
+)]
+async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused> {
+    let id = call.id()?;
+    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
+    let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
+    let timeout = start::timeout(&app, &call)?;
+    let Some(like) = app.backend.start_like(call.hub(), id.clone()).await? else {
+        // Durable Functions returns 400 for an unknown instance on this operation only.
+        return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
+    };
+    let execution = app.backend.fresh_id();
+    let (target, command) = if renamed {
+        let target = parse_id(&app.backend.fresh_instance_id())?;
+        let instance = target.as_str().to_owned();
+        (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
+    } else {
+        let instance = id.as_str().to_owned();
+        (id, Command::Restart(Restart { instance, request: None, execution }))
+    };
+    match app.backend.ask(call.hub(), target.clone(), command).await? {
+        Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
+        _ => Ok(start::waited(&app, &call, target, timeout).await),
+    }
+}
+
+/// Moves the task hub to the responding node's site and waits for completion.
+#[route(
+    post, path = "/runtime/webhooks/durabletask/makeprimary",
+    tag = "site", operation_id = "makeprimary",
+    params(super::openapi::Addressing),
+    responses((status = 200, description = "This site owns the task hub"))
+)]
+async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
+    app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
+    let taken = leases::take_over(&app, &call.hub(), "makeprimary").await;
+    taken.map(|()| StatusCode::OK).map_err(|problem| match problem.code().id == codes::OUTCOME_UNKNOWN.id {
+        true => Refused(problem),
+        false => Refused(problem.answered_with(StatusCode::BAD_REQUEST)),
+    })
+}
+
+async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {
+    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
+    match app.backend.ask(call.hub(), id.clone(), command).await? {
+        Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
+        // The instance is already in that state, or has finished.
+        Reply::Unchanged => require_unfinished(app, call, &id).await.map(|()| StatusCode::ACCEPTED),
+        _ => Ok(StatusCode::ACCEPTED),
+    }
+}
+
+async fn found(app: &App, call: &Call, id: &InstanceId) -> Result<Instance, Refused> {
+    Ok(app.backend.instance(call.hub(), id.clone()).await?.ok_or_else(|| not_found(id))?)
+}
+
+/// 404 where there is no such instance, 410 where it has finished.
+async fn require_unfinished(app: &App, call: &Call, id: &InstanceId) -> Result<(), Refused> {
+    let found = found(app, call, id).await?;
+    if !found.status.is_final() {
+        return Ok(());
+    }
+    let detail = format!("instance {:?} is {}", id.as_str(), found.status.as_str());
+    Err(Problem::new(&codes::INSTANCE_FINISHED, detail).into())
+}

@@ -1,0 +1,191 @@
+//! The HTTP server: `/api/v1`, the Durable Functions API, `/ui/`, `/metrics`, `/healthz` and `/readyz`.
+//!
+//! A request passes `guard` and `permits`, is parsed in `extract`, and reaches a handler, which returns a
+//! type of the `api` crate or a `Problem`. Handlers translate; `operations::admin` makes the decisions. Each
+//! handler module declares its routes once (see `route_table`).
+
+mod access;
+mod backend;
+mod backup;
+mod body_shape;
+mod cluster;
+mod collections;
+mod convert;
+mod cursor;
+mod data_loss;
+mod entities;
+mod extract;
+mod faults;
+mod feed;
+mod functions;
+mod guard;
+mod id_parameter;
+mod leases;
+mod links;
+mod listing;
+mod node;
+mod openapi;
+pub mod permits;
+mod problem;
+mod queued;
+mod recoveries;
+mod route_table;
+mod routes;
+mod schedules;
+mod serve;
+mod server_errors;
+mod services;
+mod session;
+mod singletons;
+mod specification;
+mod stale_reads;
+mod status;
+#[cfg(test)]
+mod tests;
+mod ui;
+mod upgrade;
+mod waiting;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::node::Node;
+use ::node::access::{audit_event, audited, barred};
+use ::node::credentials::AuthError;
+use api::Instance;
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, from_fn_with_state};
+use engine::catalog;
+use engine::id::InstanceId;
+use ingress::auth::{Authenticator, ListenerAuth};
+use runtime::auth::{Action, Principal, Resource, authorize};
+use runtime::config;
+use runtime::observe::codes;
+use runtime::observe::metrics::Metrics;
+
+pub use backend::{Answer, Backend, Filter, Page, StatusFilter};
+pub use entities::{EntityFilter, EntityPage};
+pub use node::{Addresses, NodeApi};
+pub use openapi::document;
+pub use problem::Problem;
+pub use serve::serve;
+
+/// State shared by all handlers.
+#[derive(Clone)]
+struct App {
+    backend: Arc<dyn Backend>,
+    metrics: Arc<Metrics>,
+    http: Arc<config::Http>,
+    /// Set on listeners that require authentication.
+    authenticator: Option<Arc<Authenticator>>,
+}
+
+tokio::task_local! {
+    /// The authenticated caller. It is task-local so that authorization fails closed if it is missing.
+    static CALLER: Principal;
+}
+
+impl App {
+    /// The running node. Fails while it is starting or stopping.
+    fn node(&self) -> Result<&Arc<Node>, Problem> {
+        self.backend.node()
+    }
+
+    /// Authorizes the caller. Every handler except probes and documentation must call this.
+    fn allow(&self, action: Action, resource: Resource<'_>) -> Result<(), Problem> {
+        Ok(authorize(&self.caller()?, action, resource)?)
+    }
+
+    /// The caller of the current request.
+    fn caller(&self) -> Result<Principal, Problem> {
+        if self.authenticator.is_none() {
+            return Ok(Principal::Local);
+        }
+        let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
+        CALLER.try_with(Principal::clone).map_err(nobody)
+    }
+
+    /// Waits for an instance to finish. Ends early if the caller's credential expires or is revoked.
+    async fn wait(
+        &self,
+        hub: String,
+        id: InstanceId,
+        timeout: Duration,
+    ) -> Result<Option<Instance>, Problem> {
+        let found = self.backend.wait(hub, id, timeout);
+        let (Some(authenticator), Principal::Known(known)) = (&self.authenticator, self.caller()?) else {
+            return found.await;
+        };
+        tokio::select! {
+            biased;
+            () = authenticator.until_over(&known) => {
+                Err(Problem::new(&codes::NOT_AUTHENTICATED, "the credential was revoked, or has expired"))
+            }
+            found = found => found,
+        }
+    }
+
+    /// Like [`Self::note`], for operations that must work without the catalog: falls back to the node's log.
+    async fn note_or_log(&self, verb: &str, hub: &str, what: &str) -> Result<(), Problem> {
+        const AUDIT_WAIT: Duration = Duration::from_secs(1);
+        let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
+        if !matches!(
+            tokio::time::timeout(AUDIT_WAIT, self.note(verb, hub, what.to_owned())).await,
+            Ok(Ok(()))
+        ) {
+            tracing::warn!(code, by, deed = verb, hub, what, "could not confirm this event in the audit log");
+        }
+        Ok(())
+    }
+
+    /// Records an audit event under the caller's name.
+    async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
+        let noting = catalog::Command::RecordAuditEvent(audit_event(verb, on, &detail));
+        match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
+            catalog::Reply::Noted => Ok(()),
+            catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
+            _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not confirm the event")),
+        }
+    }
+}
+
+impl fmt::Debug for App {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("App").field("http", &self.http).finish_non_exhaustive()
+    }
+}
+
+/// Builds the router of one listener.
+pub fn router(
+    backend: Arc<dyn Backend>,
+    metrics: Arc<Metrics>,
+    settings: &config::Http,
+    auth: &ListenerAuth,
+) -> Router {
+    let authenticator = match auth {
+        ListenerAuth::Open => None,
+        ListenerAuth::Proof(authenticator) => Some(Arc::clone(authenticator)),
+    };
+    let app = App { backend, metrics, http: Arc::new(settings.clone()), authenticator };
+    let routed = Router::new()
+        .merge(routes::TABLE.router.clone())
+        .merge(functions::TABLE.router.clone())
+        .fallback(|| async { Problem::new(&codes::ROUTE_NOT_FOUND, "no route matches this path") })
+        .method_not_allowed_fallback(|| async {
+            Problem::new(&codes::METHOD_NOT_ALLOWED, "this path does not support the method")
+        })
+        .layer(DefaultBodyLimit::max(settings.body_bytes_max))
+        .layer(from_fn_with_state(app.clone(), queued::middleware))
+        .layer(from_fn(guard::fail_fast))
+        .layer(from_fn(guard::response_budget))
+        .layer(from_fn(guard::reject_unused_input))
+        .layer(from_fn_with_state(app.clone(), guard::reject_announced_size))
+        .layer(from_fn_with_state(app.clone(), guard::guard))
+        .with_state(app.clone());
+    // Layers run after routing, so rewriting the path needs an outer router.
+    ui::mount(app, routed)
+        .layer(axum::middleware::map_request(id_parameter::move_into_path))
+        .layer(axum::middleware::map_request(functions::spelling::as_routed))
+}

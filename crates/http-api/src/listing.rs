@@ -1,0 +1,36 @@
+//! Lists instances across the partitions of a hub.
+
+use engine::id::InstanceId;
+use engine::partition::view::{InstanceView, Waiting};
+use node::Hub;
+use node::lists::{self, Detail};
+
+use super::backend::{Filter, Page};
+use super::problem::Problem;
+use super::server_errors::unavailable;
+use super::{convert, cursor};
+
+pub(super) async fn list(
+    hub: &Hub,
+    filter: Filter,
+    after: Option<String>,
+    limit: usize,
+) -> Result<Page, Problem> {
+    let detail = if filter.values { Detail::Values } else { Detail::Bare };
+    let from = cursor::list_place(after, InstanceId::parse)?;
+    let page = lists::search(hub, &filter.search(None), detail, from, limit).await.map_err(unavailable)?;
+    let instances = to_api_all(hub, page.items.into_iter().map(|(_, view)| view).collect()).await;
+    Ok(Page { instances, next: page.next.map(cursor::list_text) })
+}
+
+/// Converts instances, asking their partitions' leaders what their work waits for.
+pub(super) async fn to_api_all(hub: &Hub, views: Vec<InstanceView>) -> Vec<api::Instance> {
+    let has_work = |view: &&InstanceView| matches!(view.waiting, Waiting::Worker | Waiting::Tasks(_));
+    let ids: Vec<_> = views.iter().filter(has_work).map(|view| &view.instance).collect();
+    let mut statuses = hub.item_statuses(&ids).await;
+    let instances = views.into_iter().map(|view| {
+        let items = statuses.remove(view.instance.as_str()).unwrap_or_default();
+        convert::instance(view, hub.partitions(), &items)
+    });
+    instances.collect()
+}

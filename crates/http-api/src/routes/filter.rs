@@ -1,0 +1,91 @@
+//! Parses the query that selects instances for a list, a count or a bulk action.
+
+use api::{InstanceQuery, Status};
+use axum::extract::{FromRequestParts, Query};
+use engine::limits::TAGS_MAX;
+use engine::partition::search::{Attributes, Period};
+use engine::time::Timestamp;
+use http::Uri;
+use http::request::Parts;
+use operations::admin::convert::resolve_time;
+use runtime::observe::codes;
+
+use crate::App;
+use crate::backend::{Filter, StatusFilter};
+use crate::extract::{page_size, parse_name, take_parameter};
+use crate::problem::Problem;
+
+/// A validated [`InstanceQuery`].
+#[derive(Debug)]
+pub(super) struct Selection {
+    pub(super) filter: Filter,
+    /// Binds a cursor to the filter. It stays the same while a relative time moves.
+    pub(super) identity: String,
+    pub(super) limit: usize,
+    pub(super) cursor: Option<String>,
+}
+
+impl FromRequestParts<App> for Selection {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
+        // `Query` cannot decode a repeated parameter.
+        let (tag, rest) = take_parameter(&parts.uri, "tag")?;
+        let rest: Uri = format!("/?{rest}").parse().map_err(|_| invalid("the query is too long"))?;
+        let Query(query) =
+            Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
+        let query = InstanceQuery { tag, ..query };
+        Ok(Self {
+            filter: parse_filter(&query, app.backend.wall())?,
+            identity: format!("{:?}", parse_filter(&query, Timestamp::ZERO)?),
+            limit: page_size(query.limit)?,
+            cursor: query.cursor,
+        })
+    }
+}
+
+fn invalid(detail: impl Into<String>) -> Problem {
+    Problem::new(&codes::PARAMETER_INVALID, detail)
+}
+
+fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem> {
+    let words = query.status.as_deref().unwrap_or("").split(',').filter(|word| !word.is_empty());
+    let time =
+        |field, text: &Option<String>| text.as_deref().map(|text| resolve_time(field, text, now)).transpose();
+    if query.tag.len() > TAGS_MAX {
+        return Err(invalid(format!("{} tags; an instance has at most {TAGS_MAX}", query.tag.len())));
+    }
+    if let Some(version) = query.version.as_deref().filter(|version| !version.is_empty()) {
+        parse_name("version", version)?;
+    }
+    Ok(Filter {
+        statuses: words.map(parse_status).collect::<Result<_, _>>()?,
+        prefix: query.prefix.clone().unwrap_or_default(),
+        created_from: time("created_from", &query.created_from)?,
+        created_before: time("created_before", &query.created_before)?,
+        values: query.values,
+        attributes: Attributes {
+            id_contains: query.id_contains.clone().unwrap_or_default(),
+            name: query.name.as_deref().map(|name| parse_name("name", name)).transpose()?,
+            version: query.version.clone(),
+            tags: query.tag.clone(),
+            custom_status: query.custom_status.clone(),
+            updated: Period::new(
+                time("updated_from", &query.updated_from)?,
+                time("updated_before", &query.updated_before)?,
+            ),
+        },
+    })
+}
+
+fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
+    StatusFilter::parse(word).ok_or_else(|| {
+        let words: Vec<&str> =
+            Status::ALL.into_iter().map(Status::as_str).chain([StatusFilter::STUCK]).collect();
+        let shown: String = word.chars().take(32).collect();
+        Problem::new(
+            &codes::PARAMETER_INVALID,
+            format!("status: {shown:?} is not one of {}", words.join(", ")),
+        )
+    })
+}

@@ -1,0 +1,205 @@
+//! Handlers for probes, metrics, status and API documentation.
+
+use api::{NodeStatus, Status};
+use axum::Json as JsonBody;
+use axum::extract::{Path, State};
+use axum::response::{Html, IntoResponse, Response};
+use http::{HeaderMap, header};
+use operations::admin::locks;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
+use runtime::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
+
+use crate::extract::HubPath;
+use crate::permits::Need;
+use crate::problem::Problem;
+use crate::route_table::{Route, declare_routes, route};
+use crate::{App, openapi};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        healthz => Need::Nothing,
+        readyz => Need::Nothing,
+        hub_readyz => Need::Nothing,
+        metrics => Need::Node(Action::Read),
+        status => Need::Node(Action::Read),
+        openapi => Need::Nothing,
+        docs => Need::Nothing,
+        explain => Need::Nothing,
+    }
+}
+
+/// Liveness probe: succeeds while the process responds.
+#[route(
+    get, path = "/healthz",
+    tag = "node", operation_id = "health",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn healthz() -> &'static str {
+    "ok\n"
+}
+
+/// Readiness probe: succeeds while the node can serve requests.
+#[route(
+    get, path = "/readyz",
+    tag = "node", operation_id = "ready",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
+    match (app.backend.is_ready(), app.backend.serves()) {
+        (true, true) if app.backend.has_halted() => {
+            Err(Problem::new(&codes::LOG_POISONED, "the node's write-ahead log has failed"))
+        }
+        (true, true) => Ok("ready\n"),
+        (true, false) => {
+            Err(Problem::new(&codes::NOT_SERVING, "the node cannot reach a quorum of seed nodes"))
+        }
+        (false, _) => Err(Problem::new(&codes::NOT_READY, "the node is starting or stopping")),
+    }
+}
+
+/// Readiness probe for one task hub: succeeds while this node accepts its writes.
+///
+/// It fails on the standby of a linked hub, so a load balancer can follow the owner.
+#[route(
+    get, path = "/readyz/hubs/{hub}",
+    tag = "node", operation_id = "hubReady",
+    params(("hub" = String, Path)),
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'static str, Problem> {
+    if !app.node()?.serves_hub(&hub) {
+        return Err(Problem::new(&codes::HUB_NOT_SERVED, "this node does not serve the task hub"));
+    }
+    readyz(State(app)).await
+}
+
+/// Returns Prometheus metrics.
+#[route(
+    get, path = "/metrics",
+    tag = "node", operation_id = "metrics",
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
+    app.allow(Action::Read, Resource::Node)?;
+    // A scrape of a node that is not ready still gets everything else.
+    if app.backend.is_ready()
+        && let Ok(status) = app.backend.status().await
+    {
+        set_instances(&app, &status);
+    }
+    let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
+    Ok(if accepted.contains("application/openmetrics-text") {
+        ([(header::CONTENT_TYPE, OPEN_METRICS_TYPE)], app.metrics.open_metrics()).into_response()
+    } else {
+        ([(header::CONTENT_TYPE, CLASSIC_TYPE)], app.metrics.classic()).into_response()
+    })
+}
+
+fn set_instances(app: &App, status: &NodeStatus) {
+    for hub in &status.hubs {
+        app.metrics.set_stuck(&hub.name, hub.stuck, hub.stuck_entities);
+        for (issue, _, count) in locks::issues(hub.locks) {
+            app.metrics.set_troubled_locks(&hub.name, issue.as_str(), count);
+        }
+        for word in Status::ALL {
+            match &hub.instances {
+                Some(counts) => {
+                    let count = counts.get(&word).copied().unwrap_or(0);
+                    app.metrics.set_instances(&hub.name, word.as_str(), count);
+                }
+                None => app.metrics.forget_instances(&hub.name, word.as_str()),
+            }
+        }
+    }
+}
+
+/// Returns the status of the responding node.
+#[route(
+    get, path = "/api/v1/status",
+    tag = "node", operation_id = "status",
+    responses((status = 200, body = NodeStatus))
+)]
+async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
+    app.allow(Action::Read, Resource::Node)?;
+    app.backend.status().await.map(JsonBody)
+}
+
+/// Returns this OpenAPI document.
+#[route(
+    get, path = "/api/v1/openapi.json",
+    tag = "node", operation_id = "openapi",
+    responses((status = 200, body = serde_json::Value))
+)]
+async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], openapi::document()).into_response()
+}
+
+/// Returns an HTML list of operations.
+#[route(
+    get, path = "/api/v1/docs",
+    tag = "node", operation_id = "docs",
+    responses((status = 200, body = String, content_type = "text/html"))
+)]
+async fn docs() -> Html<String> {
+    Html(openapi::page())
+}
+
+/// Explains an error code.
+#[route(
+    get, path = "/api/v1/errors/{code}",
+    tag = "node", operation_id = "explainCode",
+    params(("code" = String, Path)),
+    responses((status = 200, body = String, content_type = "text/plain"))
+)]
+async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
+    let text = code.map(|Path(text)| text).unwrap_or_default();
+    let found = codes::find(&text).map(codes::Code::explain);
+    found.ok_or_else(|| Problem::new(&codes::ROUTE_NOT_FOUND, "there is no such code"))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use super::Status;
+    use crate::tests::{Api, Fake};
+
+    #[tokio::test]
+    async fn readiness_reflects_the_node_and_health_the_process() {
+        for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009"), ("log", "OL-S001")] {
+            let api = Api::new(Fake::without(lacks));
+            assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
+            let reached = api.get("/readyz").await;
+            let said = (reached.status, reached.code());
+            assert_eq!(said, (StatusCode::SERVICE_UNAVAILABLE, Some(code.to_owned())));
+        }
+        assert_eq!(Api::with(&[]).get("/readyz").await.status, StatusCode::OK);
+    }
+
+    #[tokio::test]
+    async fn only_probes_are_served_without_a_host() {
+        let status = async |path| {
+            let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
+            Api::with(&[]).send(request).await.status
+        };
+        assert_eq!(status("/readyz").await, StatusCode::OK);
+        assert_eq!(status("/metrics").await, StatusCode::MISDIRECTED_REQUEST);
+    }
+
+    #[tokio::test]
+    async fn metrics_count_requests_by_route_and_instances_by_status() {
+        let api = Api::with(&[("x", Status::Running)]);
+        api.get("/api/v1/hubs/orders/instances/x").await;
+        let reached = api.get("/metrics").await;
+        let route = "route=\"/api/v1/hubs/{hub}/instances/{id}\"";
+        assert!(reached.text.contains(route), "{}", reached.text);
+        assert!(
+            reached.text.contains("outlast_instances{hub=\"orders\",status=\"running\"} 3"),
+            "{}",
+            reached.text
+        );
+        assert!(reached.text.contains("outlast_instances_stuck{hub=\"orders\"} 2"), "{}", reached.text);
+        assert!(!reached.text.contains("instances/x"), "no id is a label");
+    }
+}

@@ -1,0 +1,174 @@
+//! Handlers for singletons: named, expiring locks with fencing tokens.
+
+use api::{NewHolder, ReleaseSingletonQuery, SCHEMA, Singleton};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::partition::command::{Command, HoldSingleton};
+use engine::partition::singletons;
+use http::StatusCode;
+use operations::admin::convert::time;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
+
+use super::App;
+use super::extract::{IdempotencyKey, InstancePath, Json, Params, parse_root_id};
+use super::permits::Need;
+use super::problem::Problem;
+use super::route_table::{Route, declare_routes, route};
+#[cfg(test)]
+use super::routes::actions::Idempotency;
+
+/// Longest hold without a renewal.
+const SECONDS_MAX: u32 = 24 * 60 * 60;
+const HOLDER_CHARS_MAX: usize = 256;
+
+pub(super) fn check_seconds(seconds: u32) -> Result<(), Problem> {
+    if !(1..=SECONDS_MAX).contains(&seconds) {
+        return Err(Problem::new(&codes::BODY_INVALID, "`seconds` must be 1 to 86400"));
+    }
+    Ok(())
+}
+
+pub(super) fn checked(holder: String, code: &'static codes::Code) -> Result<String, Problem> {
+    let is_name =
+        (1..=HOLDER_CHARS_MAX).contains(&holder.chars().count()) && !holder.chars().any(char::is_control);
+    let invalid = || Problem::new(code, "`holder` must be 1 to 256 printable characters");
+    is_name.then_some(holder).ok_or_else(invalid)
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        show => Need::Hub(Action::Read),
+        hold => Need::Hub(Action::Write),
+        release => Need::Hub(Action::Write),
+    }
+}
+
+/// Returns the holder of a singleton.
+#[route(
+    get, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "showSingleton",
+    params(("hub" = String, Path), ("id" = String, Path)),
+    responses((status = 200, body = Singleton))
+)]
+async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Singleton>, Problem> {
+    app.allow(Action::Read, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
+    let name = path.id.as_str().to_owned();
+    let held = app.backend.singleton(path.hub, path.id).await?;
+    let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
+    held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(nobody)
+}
+
+/// Acquires or renews a singleton.
+///
+/// Renew it well before it expires.
+#[route(
+    post, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "holdSingleton",
+    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    request_body = NewHolder,
+    responses((status = 200, body = Singleton))
+)]
+async fn hold(
+    State(app): State<App>,
+    path: InstancePath,
+    repeat: IdempotencyKey,
+    Json(new): Json<NewHolder>,
+) -> Result<JsonBody<Singleton>, Problem> {
+    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
+    check_seconds(new.seconds)?;
+    let (name, holder) = (path.id.as_str().to_owned(), checked(new.holder, &codes::BODY_INVALID)?);
+    let command = HoldSingleton {
+        name: name.clone(),
+        request: repeat.request,
+        holder: holder.clone(),
+        seconds: new.seconds,
+    };
+    app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
+    // Read back the holder, since a concurrent request may have won.
+    match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
+        Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
+        Some(held) => {
+            let until = time(held.until.into());
+            let detail = format!("{:?} holds {name:?} until {until}", held.holder);
+            Err(Problem::new(&codes::SINGLETON_HELD, detail))
+        }
+        None => Err(Problem::new(&codes::SINGLETON_HELD, format!("{name:?} was held a moment ago"))),
+    }
+}
+
+/// Releases a singleton before it expires.
+#[route(
+    delete, path = "/api/v1/hubs/{hub}/singletons/{id}",
+    tag = "singletons", operation_id = "releaseSingleton",
+    params(("hub" = String, Path), ("id" = String, Path), ReleaseSingletonQuery),
+    responses((status = 204, description = "The named holder no longer holds the singleton"))
+)]
+async fn release(
+    State(app): State<App>,
+    path: InstancePath,
+    Params(who): Params<ReleaseSingletonQuery>,
+    repeat: IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    app.allow(Action::Write, Resource::Hub(&path.hub))?;
+    parse_root_id(path.id.as_str())?;
+    let command = HoldSingleton {
+        name: path.id.as_str().to_owned(),
+        request: repeat.request,
+        holder: checked(who.holder, &codes::PARAMETER_INVALID)?,
+        seconds: 0,
+    };
+    app.backend.ask(path.hub, path.id, Command::HoldSingleton(command)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn to_api(name: String, held: singletons::Singleton) -> Singleton {
+    let singletons::Singleton { holder, number, since, until } = held;
+    Singleton { schema: SCHEMA, name, holder, number, since: time(since.into()), until: time(until.into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use serde_json::{Value, json};
+
+    use super::super::tests::{Api, Fake, request};
+
+    /// Calls an API on which "a" holds all singletons but one.
+    async fn ask(method: &str, path: &str, body: Value) -> (u16, Value) {
+        let path = format!("/api/v1/hubs/default/singletons/{path}");
+        let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
+        let request = request(method, &path).header("content-type", "application/json").body(body);
+        let reached = Api::new(Fake::default()).send(request.expect("a request")).await;
+        let status = reached.status.as_u16();
+        (status, if status == 204 { Value::Null } else { reached.json() })
+    }
+
+    #[tokio::test]
+    async fn holder_gets_the_fencing_token_and_others_get_the_holders_name() {
+        let (status, held) = ask("POST", "cron", json!({ "holder": "a", "seconds": 9 })).await;
+        assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(3)));
+        let (status, problem) = ask("POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
+        assert_eq!((status, &problem["code"]), (409, &json!("OL-2067")));
+        assert_eq!(problem["detail"], r#""a" holds "cron" until 1970-01-01T00:00:00.000000Z"#);
+        assert_eq!(ask("GET", "cron", Value::Null).await.1["holder"], "a");
+        assert_eq!(ask("GET", "free", Value::Null).await.0, 404);
+        assert_eq!(ask("DELETE", "cron?holder=a", Value::Null).await.0, 204);
+    }
+
+    #[tokio::test]
+    async fn integer_may_have_a_decimal_point() {
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
+        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
+    }
+
+    #[tokio::test]
+    async fn hold_requires_a_holder_name_and_a_bounded_duration() {
+        for wrong in [json!({ "holder": "", "seconds": 9 }), json!({ "holder": "a", "seconds": 0 })] {
+            assert_eq!(ask("POST", "cron", wrong).await.0, 422);
+        }
+        assert_eq!(ask("DELETE", "cron?holder=", Value::Null).await.0, 400);
+    }
+}

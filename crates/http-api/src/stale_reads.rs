@@ -1,0 +1,103 @@
+//! Bounded-staleness reads from local replicas, requested with `Outlast-Age-Max`.
+//!
+//! Such a response includes an [`AsOf`]. Without the header, reads go to the leader.
+
+use std::time::Duration;
+
+use api::AsOf;
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+use operations::admin::convert::{parse_span, time};
+use partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
+use runtime::observe::codes;
+
+use super::backend::{Answer, Backend};
+use super::problem::Problem;
+
+const AGE_MAX: &str = "outlast-age-max";
+/// Largest age that parses.
+const AGE_READABLE: Duration = Duration::from_secs(100_000_000);
+
+fn staleness(StaleRead { as_of, age, missing }: StaleRead) -> AsOf {
+    AsOf {
+        age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        partition: as_of.partition.0,
+        term: as_of.entry.term,
+        index: as_of.entry.index,
+        written_at: time(as_of.written_at),
+        missing: missing.into_iter().map(|partition| partition.0).collect(),
+    }
+}
+
+/// Describes the header in OpenAPI.
+#[cfg(test)]
+#[derive(Debug, utoipa::IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(super) struct AgeMax {
+    /// Read from the node's local replica without contacting the leader. The value is the maximum staleness,
+    /// such as `30s`, or `any`. The response reports the actual staleness in `as_of`.
+    #[param(
+        rename = "Outlast-Age-Max",
+        example = "30s",
+        pattern = "^(any|[0-9]{1,5}([0-9]?(ms|s)?|[.][0-9]{1,3}s?))$"
+    )]
+    #[expect(dead_code, reason = "describes the header; `ReadMode` reads it")]
+    age_max: Option<String>,
+}
+
+/// The consistency that a caller requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadMode {
+    /// Read the current state from the leader.
+    Leader,
+    /// Read the local replica, with an optional staleness bound.
+    Local(Option<Duration>),
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ReadMode {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let Some(value) = parts.headers.get(AGE_MAX) else { return Ok(Self::Leader) };
+        match value.to_str().unwrap_or("") {
+            "any" => Ok(Self::Local(None)),
+            text => Ok(Self::Local(Some(parse_span("Outlast-Age-Max", text, AGE_READABLE)?))),
+        }
+    }
+}
+
+impl ReadMode {
+    /// Runs a read and, for a local one, returns its staleness.
+    pub(super) async fn read<T>(
+        self,
+        backend: &dyn Backend,
+        read: Answer<'_, T>,
+    ) -> Result<(T, Option<AsOf>), Problem> {
+        let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
+        read_in(StaleReads::new(backend.clock(), age_max), read).await
+    }
+
+    /// Like [`Self::read`], for data that is stored in the catalog.
+    pub(super) async fn read_catalog<T>(
+        self,
+        backend: &dyn Backend,
+        read: Answer<'_, T>,
+    ) -> Result<(T, Option<AsOf>), Problem> {
+        let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
+        read_in(StaleReads::of_catalog(backend.clock(), age_max), read).await
+    }
+}
+
+async fn read_in<T>(scope: StaleReads, read: Answer<'_, T>) -> Result<(T, Option<AsOf>), Problem> {
+    let (found, seen) = scope.around(read).await.map_err(stale_read_problem)?;
+    Ok((found?, seen.map(staleness)))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
+fn stale_read_problem(why: StaleReadError) -> Problem {
+    let code = match &why {
+        StaleReadError::NoReplica(_) | StaleReadError::NoCatalog => &codes::NO_REPLICA_HERE,
+        StaleReadError::TooOld { .. } => &codes::DATA_TOO_OLD,
+    };
+    Problem::new(code, why.to_string())
+}

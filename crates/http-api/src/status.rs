@@ -1,0 +1,176 @@
+//! Assembles a node's status within two seconds, even if other nodes are down.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{LockSummary, NodeStatus, SCHEMA, Warning};
+use engine::catalog::{HubView, Lease, Lock};
+use futures_util::future::OptionFuture;
+use operations::admin::diagnosis::findings;
+use operations::admin::locks;
+use operations::admin::warnings::{
+    catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
+    of_ownership, of_queue, of_refused, of_work, one_domain, removed, silent, slow, stuck, stuck_entities,
+    unknown_hubs, warning, without_backup,
+};
+use partition::messages::Unavailable;
+use peers::fail_fast;
+use runtime::health;
+use runtime::observe::{codes, rfc3339};
+
+use super::backend::Backend as _;
+use super::convert;
+use super::node::NodeApi;
+
+/// Timeout of each of the two sequential phases.
+pub(super) const SOON: Duration = Duration::from_millis(800);
+
+impl NodeApi {
+    /// Lists hubs with a timeout. Data that is late is taken from the cache or omitted, with a warning.
+    async fn hubs_soon(&self) -> (Vec<api::Hub>, Vec<Warning>) {
+        let Ok(node) = self.node() else { return Default::default() };
+        let mut warnings = Vec::new();
+        // Concurrent, because each may use the whole timeout.
+        let (views, leases, cluster_settings, credentials, reports) = tokio::join!(
+            soon(node.hubs()),
+            soon(node.leases()),
+            soon(node.cluster_settings()),
+            soon(node.credentials()),
+            soon(node.reports())
+        );
+        let views = match views {
+            Some(views) => views,
+            None => {
+                let known = Arc::clone(&node.known().borrow());
+                warnings.push(catalog_unavailable(known.heard_at));
+                known.hubs.clone()
+            }
+        };
+        warnings.extend(unknown_hubs(&self.config, &views));
+        warnings.extend(removed(node));
+        let oidc_failure = self.access().oidc.get().and_then(runtime::oidc::Provider::failure);
+        warnings.extend(oidc_failure.map(|why| {
+            warning(&codes::OIDC_UNAVAILABLE, format!("cannot fetch the OIDC provider's keys: {why}"))
+        }));
+        warnings.extend(in_doubt(node));
+        warnings.extend(clock_wrong(node));
+        warnings.extend(of_queue(node.queued()));
+        let nodes = Arc::clone(&node.known().borrow());
+        let absent = node.absent(&nodes.nodes);
+        warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
+        warnings.extend(nodes.nodes.iter().flat_map(|node| slow(node, &absent)));
+        warnings.extend(views.iter().filter_map(|hub| one_domain(hub, &nodes.nodes)));
+        for (hub, partitions) in node.leaderless() {
+            let list = partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let detail = format!("hub {hub}: no leader for partitions {list}");
+            warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
+        }
+        let cluster_settings = cluster_settings.unwrap_or_else(|| node.known().borrow().cluster_settings);
+        if cluster_settings.lock() == Lock::Broken {
+            warnings.push(warning(
+                &codes::LOCK_BROKEN,
+                "the change lock was broken; the audit log has the actor and reason".to_owned(),
+            ));
+        }
+        let now = self.wall();
+        warnings.extend(of_others(&reports.unwrap_or_default(), &nodes.nodes, node.gateway().me(), now));
+        warnings.extend(credentials.iter().flatten().filter_map(|credential| ending(credential, now)));
+        let leases = leases.unwrap_or_default();
+        warnings.extend(leases.iter().flat_map(|lease| {
+            let view = views.iter().find(|view| view.id.0 == lease.hub && view.deleted.is_none());
+            view.map(|view| of_ownership(&view.name, lease)).unwrap_or_default()
+        }));
+        let counted = views.iter().map(|view| self.hub_soon(view, &leases));
+        (futures_util::future::join_all(counted).await, warnings)
+    }
+
+    /// Adds counts and then lock checks to a hub, as far as the timeout allows.
+    async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
+        let mut shown = convert::hub(view, None);
+        let looking = Box::pin(async {
+            shown = self.with_counts(view, leases).await;
+            let open = self.node.get().and_then(|node| node.open_hub_of(view.id));
+            if shown.locks == LockSummary::Held
+                && let Some(hub) = open
+                && let Ok(judged) = locks::check(&hub, self.wall()).await
+            {
+                shown.locks = judged;
+            }
+        });
+        let _late = tokio::time::timeout(SOON, looking).await;
+        shown
+    }
+
+    /// The node's current status.
+    pub(super) async fn now(&self) -> NodeStatus {
+        self.set_gauges();
+        let recoveries = OptionFuture::from(self.node().ok().map(|node| findings::recovery_warnings(node)));
+        let work = Box::pin(self.work_warnings());
+        let ((hubs, mut silent), recoveries, work) =
+            tokio::join!(biased; fail_fast::around(Duration::ZERO, self.hubs_soon()), recoveries, work);
+        silent.extend(recoveries.into_iter().flatten());
+        let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
+        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let mut standing = health::standing(&self.config, &self.metrics);
+        standing.extend(self.node.get().and_then(|node| node.lack_of_room()));
+        let standing =
+            standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
+        let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));
+        let stuck = stuck.chain(hubs.iter().flat_map(of_locks));
+        // Read once, so that readiness and the warning agree.
+        let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
+        let ready = is_ready && unserved.is_none() && !self.has_halted();
+        let warnings = standing.chain(work).chain(stuck).chain(unserved).chain(silent);
+        let warnings: Vec<Warning> = warnings.collect();
+        let mut status = NodeStatus {
+            schema: SCHEMA,
+            node: self.name(),
+            version: outlast_proto::VERSION.to_owned(),
+            started_at: rfc3339::since_1970(self.started),
+            as_of: rfc3339::since_1970(self.platform.clock.wall()),
+            ready,
+            data_dir: self.config.node.data_dir.display().to_string(),
+            grpc: texts(&self.addresses.grpc),
+            http: texts(&self.addresses.http),
+            guarded: texts(&self.addresses.guarded),
+            degraded: degraded(&warnings),
+            notices: Vec::from_iter(without_backup(&hubs)),
+            warnings,
+            hubs,
+        };
+        status.notices.extend(operations::hosting::isolation_notice(&self.config));
+        if let Some(node) = self.node.get() {
+            findings::declare_quorum_loss(node, &mut status);
+        }
+        status
+    }
+
+    fn name(&self) -> String {
+        let Some(node) = self.node.get() else { return String::new() };
+        let (me, known) = (node.gateway().me(), node.known());
+        let name = known.borrow().node(me).map(|node| node.name.clone());
+        name.unwrap_or_else(|| me.to_string())
+    }
+
+    /// Refreshes the gauges that are sampled before each scrape.
+    fn set_gauges(&self) {
+        let open = self.node.get().map(|node| node.open_hub_list()).unwrap_or_default();
+        let partitions: i64 = open.iter().map(|hub| i64::from(hub.partitions())).sum();
+        self.metrics.partitions.open.set(partitions);
+        open.iter().for_each(|hub| hub.measure());
+        self.node.get().inspect(|node| node.measure());
+    }
+
+    /// Warnings about the work, workers and hosted services of the whole cluster.
+    async fn work_warnings(&self) -> Vec<Warning> {
+        let Some(node) = self.node.get() else { return Vec::new() };
+        let (hubs, services) = tokio::join!(node.diagnose_work(), operations::hosting::warnings(node));
+        hubs.iter().flat_map(|hub| [of_work(hub), of_refused(hub)]).flatten().chain(services).collect()
+    }
+}
+
+/// Returns `None` on an error or timeout.
+pub(super) async fn soon<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {
+    tokio::time::timeout(SOON, fail_fast::around(Duration::ZERO, answer)).await.ok()?.ok()
+}

@@ -1,0 +1,99 @@
+//! Access to the catalog's credentials and audit log. `ingress::auth` authenticates callers.
+
+use engine::catalog::{self, Approval, AuditPage, Audited, CredentialView, RecordAuditEvent, Refusal};
+use partition::messages::{Query, QueryResult, Unavailable};
+use runtime::observe::codes::{self, Code};
+
+use super::hub::mismatch;
+use super::{HubError, Node};
+
+/// First cluster version with two-person approval.
+const APPROVALS_SINCE: u32 = 2;
+/// Character limit of an audit event field, at up to four bytes each.
+const TEXT_CHARS_MAX: usize = 1_000;
+
+/// Attaches the caller's name to a command, so that it is audited.
+pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
+    catalog::Command::Audited(Box::new(Audited { by: by.to_owned(), command: Some(command), request: None }))
+}
+
+/// Builds the audit event of an operation outside the catalog. Overlong fields are truncated and
+/// identified by their hash, so that a long request cannot evade the audit log.
+pub fn audit_event(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
+    let cut = |text: &str| {
+        if text.chars().nth(TEXT_CHARS_MAX).is_none() {
+            return text.to_owned();
+        }
+        let hash = blake3::hash(text.as_bytes()).to_hex();
+        let kept = text.chars().take(TEXT_CHARS_MAX - hash.len() - 2);
+        kept.chain("… ".chars()).chain(hash.chars()).collect()
+    };
+    RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail) }
+}
+
+/// The error code of a refusal that can apply to any catalog change.
+pub fn barred(refusal: Refusal) -> &'static Code {
+    match refusal {
+        Refusal::NodesOlder => &codes::NODES_OLDER,
+        Refusal::Linked => &codes::LINK_REFUSED,
+        Refusal::Locked => &codes::CLUSTER_LOCKED,
+        Refusal::NeedsApproval => &codes::APPROVAL_MISSING,
+        Refusal::ApprovedBySelf => &codes::APPROVAL_IMPOSSIBLE,
+        // The command was based on outdated state.
+        _ => &codes::PLAN_OUTDATED,
+    }
+}
+
+impl Node {
+    /// Reads all credentials from the catalog.
+    pub async fn credentials(&self) -> Result<Vec<CredentialView>, Unavailable> {
+        match self.ask_catalog(Query::Credentials).await? {
+            QueryResult::Credentials(credentials) => Ok(credentials),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Requests for two-person approval.
+    pub async fn approvals(&self) -> Result<Vec<Approval>, Unavailable> {
+        if self.gateway().agreed().edition() < APPROVALS_SINCE {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Query::Approvals).await? {
+            QueryResult::Approvals(approvals) => Ok(approvals),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// A page of the audit log.
+    pub async fn audit_events(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
+        match self.ask_catalog(Query::AuditEvents { after, limit }).await? {
+            QueryResult::AuditEvents(page) => Ok(page),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Audits the intent or outcome of an operation outside the catalog. An operation that cannot be audited must not
+    /// run.
+    pub async fn record_audit_event(&self, by: &str, audit_event: RecordAuditEvent) -> Result<(), HubError> {
+        match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(audit_event))).await? {
+            catalog::Reply::Noted => Ok(()),
+            catalog::Reply::Refused(refusal) => Err(HubError::Barred(refusal)),
+            _ => Err(mismatch().into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overlong_fields_can_still_be_audited() {
+        let RecordAuditEvent { verb, on, detail } =
+            audit_event("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
+        assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
+        assert!(on.len() <= 4_000);
+        let other = audit_event("purge", "", &"x".repeat(5_001));
+        assert_ne!(other.detail, detail, "who approves of one does not approve of the other");
+    }
+}

@@ -1,0 +1,118 @@
+//! Reports this node's health conditions to the catalog, so that every node can show them.
+//!
+//! A healthy node sends nothing. Reports expire, so no state has to survive a restart. `health` defines the
+//! conditions and `engine::catalog::health` evaluates the reports.
+
+use std::time::Duration;
+
+use engine::catalog::Command;
+use engine::catalog::health::{About, Finding, Health, Kind, Report, SOURCE_OWN};
+use engine::id::NodeId;
+use engine::time::Timestamp;
+use partition::messages::{Query, QueryResult, Unavailable};
+use runtime::health::{self, Condition};
+use runtime::observe::codes::{self, Weight};
+
+use crate::Node;
+use crate::hub::mismatch;
+use crate::queued::Trouble;
+
+/// The first cluster version whose catalog stores reports.
+const REPORTS_SINCE: u32 = 3;
+/// The time between self-checks.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// Long enough to tolerate one lost report.
+const TTL: Duration = Duration::from_secs(25);
+
+impl Node {
+    /// The reports of all nodes and watchdogs.
+    pub async fn reports(&self) -> Result<Vec<Report>, Unavailable> {
+        if !self.keeps_reports() {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Query::Reports).await? {
+            QueryResult::Reports(reports) => Ok(reports),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Nodes whose disk is full or too full for a snapshot, each with its report's expiry time.
+    pub(crate) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
+        let full = |report: &Report| {
+            let About { subject, source, property } = &report.about;
+            let Kind::Node(node) = subject.kind() else { return None };
+            let is_of_room = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
+            (source == SOURCE_OWN && is_of_room).then(|| (node, report.expires()))
+        };
+        Ok(self.reports().await?.iter().filter_map(full).collect())
+    }
+
+    fn keeps_reports(&self) -> bool {
+        self.gateway().agreed().edition() >= REPORTS_SINCE
+    }
+
+    /// This node's current conditions, by error code.
+    pub fn findings(&self) -> Vec<Finding> {
+        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let finding = |Condition { code, detail }| {
+            let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
+            Finding::own(code.id, health, detail)
+        };
+        let broken = |trouble: Trouble| Condition { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
+        let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
+        let standing = standing.chain(self.unreplaced_volatile());
+        standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
+    }
+
+    /// Sends reports periodically. Never returns.
+    pub(super) async fn keep_reporting(&self) {
+        let mut looks = tokio::time::interval(REPORT_EVERY);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            looks.tick().await;
+            if self.keeps_reports()
+                && let Err(why) = self.report().await
+            {
+                tracing::debug!(%why, "cannot send the health report to the catalog");
+            }
+        }
+    }
+
+    pub(super) async fn report(&self) -> Result<(), Unavailable> {
+        for Finding { source, property, health, description, expires: _ } in self.findings() {
+            let report = Report {
+                about: About { subject: Kind::Node(self.gateway().me()).into(), source, property },
+                health: health.into(),
+                description,
+                ttl_seconds: TTL.as_secs(),
+                remove_when_expired: true,
+                ..Report::default()
+            };
+            self.change_layout(Command::ReportHealth(report)).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::cluster::{Net, PATIENCE, start};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn full_disk_is_reported_to_replica_placement() {
+        let net = Net::new();
+        let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+        let (mut known, mut last) = (member.node.known(), None);
+        let raised = known.wait_for(|layout| layout.cluster_settings.edition() >= REPORTS_SINCE);
+        drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
+        assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
+        member.node.metrics().log.disk_full.set(1);
+        member.node.report().await.expect("the catalog takes it");
+        member.node.metrics().log.disk_full.set(0);
+        let layout = member.node.layout_after(&mut last).await.expect("an answer");
+        assert!(layout.absent.full.contains(&NodeId(1)));
+        member.end(&net).await;
+        net.cable.unplug();
+    }
+}

@@ -1,0 +1,93 @@
+//! App lease metrics, computed at scrape time.
+//!
+//! Every node exports its own view, so losing a node hides nothing. Only the leader of a hub's first partition
+//! exports the owner, so that the sum over the cluster is one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use engine::catalog::{Lease, LeaseCause};
+use engine::id::PartitionId;
+use engine::time::Timestamp;
+use partition::clock::timestamp;
+use runtime::observe::metrics::LeaseSeen;
+
+use crate::{Hub, Node};
+
+impl Node {
+    /// Sets the gauges of leases.
+    pub(crate) fn measure_leases(&self) {
+        let layout = Arc::clone(&self.known.borrow());
+        let (heard, me) = (self.peer_handler.connected(), self.gateway().me());
+        let silent = layout.nodes.iter().filter(|node| node.id != me && !heard.contains(&node.id)).count();
+        self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
+        let sites = layout.nodes.iter().map(|node| node.site.clone());
+        let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
+        let now = timestamp(self.clock().wall());
+        let see = |hub: &Arc<Hub>| {
+            // An isolated node's stale lease would keep alerts firing for a hub that has recovered.
+            let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());
+            let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
+            // For example after a start without quorum, when leaderless partitions matter most.
+            let unheard =
+                || LeaseSeen { hub: hub.name().to_owned(), is_unheard: true, ..LeaseSeen::default() };
+            let is_led = |id: &PartitionId| hub.route(*id).is_some_and(|route| route.is_led());
+            let leaderless = hub.partition_ids().filter(|id| !is_led(id)).count() as u64;
+            LeaseSeen { leaderless, ..seen.unwrap_or_else(unheard) }
+        };
+        self.metrics.leases.show(&self.open_hub_list().iter().map(see).collect::<Vec<_>>());
+    }
+}
+
+fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) -> LeaseSeen {
+    let partitions = || hub.partition_ids();
+    let is_led_here = |id: PartitionId| hub.route(id).is_some_and(|route| route.at_home(|_| ()).is_some());
+    let count = |is: &dyn Fn(PartitionId) -> bool| {
+        u64::try_from(partitions().filter(|id| is(*id)).count()).unwrap_or(u64::MAX)
+    };
+    let since = |then: Timestamp| now.since(then).as_secs();
+    let unowned = unowned_since(lease);
+    let says_who = is_led_here(PartitionId(0));
+    let sites = sites.iter().chain([&lease.owner]).collect::<BTreeSet<_>>();
+    let work = sites.iter().map(|site| (String::clone(site), hub.dispatch().open_at(site)));
+    let work = work.map(|(site, open)| (site, [open.turns, open.activities, open.batches])).collect();
+    LeaseSeen {
+        app: lease.app.clone(),
+        work,
+        hub: hub.name().to_owned(),
+        sites: sites
+            .into_iter()
+            .filter(|_| says_who)
+            .map(|site| (site.clone(), *site == lease.owner && unowned.is_none()))
+            .collect(),
+        epoch: lease.epoch,
+        unowned: unowned.map_or(0, since),
+        moving: lease.moving.as_ref().map_or(0, |moving| since(moving.began.into()).max(1)),
+        behind: count(&|id| {
+            is_led_here(id) && hub.dispatch().lease_epoch(id).is_some_and(|epoch| epoch.0 < lease.given().0)
+        }),
+        ..LeaseSeen::default()
+    }
+}
+
+/// Since when a hub has lacked a live owner. Never for a hub that every site may run.
+fn unowned_since(lease: &Lease) -> Option<Timestamp> {
+    let fails_over = lease.moving.as_ref().filter(|moving| moving.cause() == LeaseCause::Failover);
+    let since = lease.unowned_since.or_else(|| fails_over.map(|moving| moving.began));
+    since.filter(|_| !lease.is_every_sites()).map(Timestamp::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::Ownership;
+
+    use super::*;
+
+    #[test]
+    fn every_site_hub_never_counts_as_unowned() {
+        let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
+        assert_eq!(unowned_since(&lease), Some(Timestamp::ZERO));
+        lease.policy.set_ownership(Ownership::EverySite);
+        assert_eq!(unowned_since(&lease), None);
+    }
+}

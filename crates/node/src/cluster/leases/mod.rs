@@ -1,0 +1,181 @@
+//! App leases: every node tells its replicas their hub's owner, and moves leaders to the owner's site.
+//!
+//! The catalog leader also advances moves (`controller`) and starts a failover when an owner's site is down
+//! ([`sites`]). Only timestamps are kept in memory, so the next leader can continue. [`steps`] makes the decisions,
+//! without I/O. `engine::catalog` validates them, and `partition::owner` applies a new owner.
+//! [`follow`] starts a failover when the site is up but has no workers.
+
+mod controller;
+pub(super) mod failback;
+pub mod follow;
+pub(super) mod follow_driver;
+mod metrics;
+mod pause;
+pub mod preflight;
+pub mod sites;
+pub mod status;
+pub mod steps;
+pub mod unknown_writes;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::{Lease, NodeState, NodeView};
+use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
+use partition::dispatch::Owner;
+use partition::messages::{Event, Query, QueryResult, Unavailable};
+use partition::runner::handle::BatchGuard;
+
+use self::pause::Pauses;
+use self::sites::SiteView;
+use self::steps::Watch;
+use crate::Node;
+use crate::hub::mismatch;
+use crate::layout::Layout;
+
+/// Manages the leases of a single-node deployment until `stop`. It has no failover, but a hub can be handed over to
+/// another app.
+pub async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    tokio::select! {
+        biased;
+        () = stop => {}
+        () = run(node) => {}
+    }
+}
+
+/// The time between passes when no change is announced.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The interval on the node that advances a move, and on all nodes while a move is due.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// Runs lease passes. Never returns.
+pub(super) async fn run(node: Arc<Node>) {
+    let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
+    let mut is_news = true;
+    loop {
+        let looked = node.look_at_leases(&mut watch, &mut pauses, is_news).await;
+        let pause = match &looked {
+            Ok(()) if node.leads_catalog() && node.moves_any(watch.leases()) => LOOK_AGAIN,
+            Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
+            Ok(()) => LOOK_EVERY,
+            Err(why) => {
+                tracing::debug!(%why, "cannot read app leases from the catalog");
+                LOOK_EVERY
+            }
+        };
+        let told = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
+        is_news = told.is_ok() || looked.is_err();
+    }
+}
+
+/// The catalog entry that a single-node deployment would have.
+pub(crate) fn alone(id: NodeId, site: &str) -> NodeView {
+    NodeView {
+        id,
+        name: String::new(),
+        address: String::new(),
+        incarnation: 1,
+        fault_domain: String::new(),
+        upgrade_domain: String::new(),
+        site: site.to_owned(),
+        labels: BTreeMap::new(),
+        state: NodeState::Active,
+        joined: Timestamp::ZERO,
+        witness: false,
+        capacity: None,
+        reserve: 0,
+    }
+}
+
+impl Node {
+    /// One pass. While all nodes are up and no lease is moving, it queries the catalog only if `is_news`. The
+    /// reconciler sets that at least every two seconds.
+    async fn look_at_leases(
+        &self,
+        watch: &mut Watch,
+        pauses: &mut Pauses,
+        is_news: bool,
+    ) -> Result<(), Unavailable> {
+        let mut layout = Arc::clone(&self.known.borrow());
+        if !self.is_one_of_several() {
+            let alone = alone(self.gateway().me(), self.gateway().site());
+            layout = Arc::new(Layout { nodes: vec![alone], ..Layout::clone(&layout) });
+        }
+        self.tell_heard();
+        let (connected, left) = self.peer_handler.there();
+        let is_there = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
+        let is_settled = |lease: &Lease| lease.moving.is_none() && lease.unowned_since.is_none();
+        let is_calm = self.is_one_of_several()
+            && left.is_empty()
+            && layout.nodes.iter().all(is_there)
+            && watch.leases().iter().all(is_settled);
+        watch.look(&self.seen(&layout), self.platform.clock.monotonic());
+        let leases = if is_news || !is_calm {
+            Box::pin(self.unless_older(self.leases())).await?
+        } else {
+            watch.leases().to_vec()
+        };
+        // The query may have waited for a quorum, which includes nodes that were unresponsive before.
+        let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
+        watch.look(&seen, now);
+        if watch.heard(leases, now) {
+            self.tell_owners(watch.leases());
+            self.tell_unsettled().await;
+        }
+        let leases = watch.leases().to_vec();
+        self.hand_over_misplaced(watch.leaders(), (&layout, &seen), &leases);
+        if self.leads_catalog() && !layout.nodes.is_empty() {
+            self.move_leases((&layout, &seen), watch, pauses).await;
+        } else {
+            pauses.clear();
+        }
+        Ok(())
+    }
+
+    /// This node's current view of the sites.
+    pub(crate) fn seen<'a>(&self, layout: &'a Layout) -> SiteView<'a> {
+        let (connected, left) = self.peer_handler.there();
+        SiteView::new(&layout.nodes, connected.into_iter().chain([self.gateway().me()]), &left)
+    }
+
+    /// Whether a move can make progress. That of a deleted hub waits until the hub is restored.
+    fn moves_any(&self, leases: &[Lease]) -> bool {
+        leases.iter().any(|lease| lease.moving.is_some() && self.open_hub_of(HubId(lease.hub)).is_some())
+    }
+
+    pub fn leads_catalog(&self) -> bool {
+        self.catalog.route.at_home(|_| ()).is_some()
+    }
+
+    /// Reads all app leases from the catalog.
+    pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
+        self.metrics.leases.messages.inc();
+        match self.ask_catalog(Query::Leases).await? {
+            QueryResult::Leases(leases) => Ok(leases),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Passes each hub's owner to the local replicas, and its policy to dispatch.
+    fn tell_owners(&self, leases: &[Lease]) {
+        let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
+        let _gathering = BatchGuard::begin();
+        for (replica_handle, address) in self.registry.all() {
+            if let Some(lease) = leases.get(&replica_handle.hub) {
+                address.send(Event::OwnedBy(Owner::from(*lease)));
+            }
+        }
+        for hub in self.open_hub_list() {
+            if let Some(lease) = leases.get(&hub.id()) {
+                hub.owned_by(lease);
+            }
+        }
+    }
+
+    /// The node that leads a partition, as far as this node knows.
+    pub(super) fn leader_of(&self, group: (HubId, PartitionId)) -> Option<NodeId> {
+        let route = self.gateway().route(group);
+        route.at_home(|_| self.gateway().me()).or_else(|| route.is_at())
+    }
+}

@@ -1,0 +1,77 @@
+//! Reads and changes app leases for the admin API.
+
+use std::collections::BTreeSet;
+
+use engine::catalog::{self, Lease, LeaseChange};
+use engine::id::{HubId, NodeId};
+use partition::messages::{Query, QueryResult, Unavailable};
+
+use crate::Node;
+use crate::hub::mismatch;
+use crate::layout::{Layout, drained};
+
+/// A hub's lease and the cluster around it, as seen from one node.
+#[derive(Debug, Clone)]
+pub struct LeaseStatus {
+    /// The catalog's current record.
+    pub lease: Lease,
+    /// The cluster's nodes and placements.
+    pub layout: Layout,
+    /// Reachable nodes, including this one.
+    pub up: BTreeSet<NodeId>,
+    /// The site of this node.
+    pub here: String,
+    /// Sites that are drained for every hub that is not deleted.
+    pub drained: Vec<String>,
+}
+
+impl LeaseStatus {
+    /// See [`catalog::UndeleteHub::drained`]. Empty while an older node would ignore the field.
+    pub fn drained_for_undelete(&self) -> Vec<String> {
+        if self.layout.cluster_settings.edition() >= catalog::UNDELETE_DRAINED_SINCE {
+            self.drained.clone()
+        } else {
+            Vec::new()
+        }
+    }
+}
+
+impl Node {
+    /// Reads a hub's lease, then its recent changes, oldest first. In that order, a move that has just completed
+    /// appears in the changes.
+    pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
+        self.metrics.leases.messages.inc();
+        let QueryResult::Leases(leases) = self.ask_catalog(Query::Lease { hub }).await? else {
+            return Err(mismatch());
+        };
+        let lease = leases.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
+        match self.ask_catalog(Query::LeaseChanges { hub }).await? {
+            QueryResult::LeaseChanges(changes) => Ok((lease, changes)),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Proposes a lease change, and notifies the catalog leader immediately.
+    pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
+        let reply = self.change_layout(command).await?;
+        self.catalog_moved();
+        Ok(reply)
+    }
+
+    /// `None` if the hub does not exist.
+    pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
+        let (layout, leases) = (self.layout().await?, self.leases().await?);
+        let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
+        let drained = drained(&layout, &leases);
+        let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);
+        let mut up = self.peer_handler.connected();
+        up.insert(self.gateway().me());
+        Ok(lease.map(|lease| LeaseStatus {
+            lease,
+            layout,
+            up,
+            here: self.config.location.site.clone(),
+            drained,
+        }))
+    }
+}

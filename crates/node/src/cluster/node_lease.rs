@@ -1,0 +1,417 @@
+//! The node lease: a node serves its partitions only while a quorum of seed nodes permits it.
+//!
+//! A renewal costs a few bytes per node and seed node, whatever the number of partitions, and needs neither a log
+//! entry nor the disk. A seed node therefore keeps granting while its process lives, even if the catalog's group is
+//! down. `engine::serving` has the protocol, and `partition::replica` suspends leaders without a lease.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::PlacementView;
+use engine::id::{Lineage, NodeId, PartitionId};
+use engine::serving::clocks::Clocks;
+use engine::serving::lease::{Heard, Lease};
+use engine::serving::seed::{Grant, Seed};
+use engine::serving::{Group, Lineages};
+use engine::time::Timestamp;
+use partition::clock::{AgreedClock, AgreedTime};
+use partition::messages::Event;
+use partition::mutants;
+use partition::serving::{Serving, micros, now};
+use platform::Clock;
+use runtime::config;
+use runtime::observe::codes;
+use runtime::observe::pulse::{Pulse, RoundTrips};
+use runtime::transport::frame::{AsksLease, Begun, GrantsLease, Kind};
+use runtime::transport::links::{Lane, Links};
+use tokio::sync::Notify;
+
+use super::lineages::LineageStore;
+use crate::Node;
+use crate::layout::Layout;
+use crate::opening::CATALOG;
+
+/// The nodes with a catalog replica. `None` if the layout lacks the catalog's placement.
+pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
+    if layout.is_kept && mutants::active("seeds-wait-for-the-catalog") {
+        return None;
+    }
+    let placement = layout.placement(CATALOG, PartitionId(0))?;
+    Some(placement.replicas.iter().map(|replica| replica.node).collect())
+}
+
+/// Both roles of the protocol: lease holder and, on a seed node, grantor.
+#[derive(Debug)]
+pub struct Leasing {
+    pub serving: Serving,
+    /// The time according to a quorum of seed nodes.
+    pub agreed: AgreedTime,
+    pub(super) settings: config::Serving,
+    pub(super) me: NodeId,
+    pub(super) links: Links,
+    clock: Arc<dyn Clock>,
+    inside: Mutex<Inner>,
+    /// Wakes the renewal task.
+    moved: Notify,
+    opening: Mutex<()>,
+    /// Lets the watchdog detect a renewal task that is blocked on the disk.
+    pub(super) pulse: Pulse,
+}
+
+#[derive(Debug)]
+struct Inner {
+    lease: Lease,
+    seed: Seed,
+    clocks: Clocks,
+    round_trips: RoundTrips,
+    /// Replicas of lineages older than these must not open.
+    over: Lineages,
+    /// The state on disk; `wanted` is the state to persist next.
+    kept: LineageStore,
+    wanted: LineageStore,
+    /// The seed nodes that have confirmed each new lineage.
+    said_over: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
+}
+
+impl Inner {
+    /// `None` until the lease length is on disk, because the next process must wait that long.
+    fn grant(&self, mark: u64) -> Option<Grant> {
+        let grant = self.seed.grant(mark);
+        (grant.length <= self.kept.longest).then_some(grant)
+    }
+}
+
+impl Leasing {
+    pub fn new(
+        settings: config::Serving,
+        (me, links): (NodeId, Links),
+        clock: Arc<dyn Clock>,
+        kept: LineageStore,
+    ) -> Self {
+        let serving =
+            if links.are_some() { Serving::not_yet(Arc::clone(&clock)) } else { Serving::default() };
+        let lengths = (settings.lease, kept.longest);
+        let seed = Seed::new(lengths, kept.lineages.clone(), now(&*clock));
+        let inside = Mutex::new(Inner {
+            lease: Lease::default(),
+            seed,
+            clocks: Clocks::default(),
+            round_trips: RoundTrips::default(),
+            over: kept.lineages.clone(),
+            wanted: LineageStore { longest: settings.lease.max(kept.longest), ..kept.clone() },
+            kept,
+            said_over: BTreeMap::new(),
+        });
+        let agreed = AgreedTime::default();
+        Self {
+            serving,
+            agreed,
+            settings,
+            me,
+            links,
+            clock,
+            inside,
+            moved: Notify::new(),
+            opening: Mutex::default(),
+            pulse: Pulse::default(),
+        }
+    }
+
+    /// See [`Node::clock`].
+    pub(crate) fn agreed_clock(&self) -> Arc<dyn Clock> {
+        Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
+    }
+
+    /// Held while a replica opens, from its lineage check ([`Self::goes_on`]) until it is registered.
+    pub(crate) fn lock_opening(&self) -> MutexGuard<'_, ()> {
+        self.opening.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // Every update leaves the state consistent, so poisoning is harmless.
+        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Loads the catalog's fences and then its seed nodes, so that a new seed node never grants without them.
+    pub(super) fn know(&self, layout: &Layout) {
+        let Some(seeds) = seeds(layout) else { return };
+        let fences = layout.placement(CATALOG, PartitionId(0)).map(PlacementView::fences).unwrap_or_default();
+        for fence in fences.iter() {
+            self.enforce(fence);
+        }
+        let mut inside = self.lock();
+        inside.lease.learn(&fences);
+        if *inside.lease.seeds() != seeds {
+            inside.lease.know(seeds);
+            self.moved.notify_one();
+        }
+    }
+
+    /// Renews immediately when a seed node connects.
+    pub(super) fn connected(&self, node: NodeId) {
+        if self.lock().lease.seeds().contains(&node) {
+            self.moved.notify_one();
+        }
+    }
+
+    /// Requests a lease from every seed node, possibly including this one.
+    fn ask(&self) {
+        let (seeds, mark) = {
+            let inside = self.lock();
+            (inside.lease.seeds().clone(), inside.lease.mark())
+        };
+        let asks = AsksLease { asked: micros(now(&*self.clock)), mark };
+        for seed in seeds {
+            if seed == self.me {
+                let grant = self.lock().grant(mark);
+                grant.inspect(|grant| self.granted(seed, asks.asked, grant));
+            } else {
+                // The next renewal retries a lost request.
+                let _sent = self.links.send(seed, Lane::Urgent, Kind::AsksLease(asks));
+            }
+        }
+    }
+
+    /// Handles a lease request. A node that does not yet know that it is a seed node ignores it.
+    pub(super) fn asked(&self, from: NodeId, asks: AsksLease) {
+        let inside = self.lock();
+        if inside.lease.seeds().contains(&self.me)
+            && let Some(Grant { length, lineages }) = inside.grant(asks.mark)
+        {
+            let lineages = lineages.iter().map(Begun::from).collect();
+            let (length, wall) = (micros(length), micros(self.clock.wall()));
+            let grants = GrantsLease { asked: asks.asked, length, lineages, wall };
+            let _sent = self.links.send(from, Lane::Urgent, Kind::GrantsLease(grants));
+        }
+    }
+
+    /// Handles a grant.
+    pub(super) fn heard(&self, from: NodeId, grants: GrantsLease) {
+        let (asked, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
+        self.lock().round_trips.answered(from, now.saturating_sub(asked));
+        if grants.wall > 0 {
+            self.heard_time(from, (asked, now), Duration::from_micros(grants.wall));
+        }
+        let lineages = grants.lineages.into_iter().map(Into::into).collect();
+        let grant = Grant { length: Duration::from_micros(grants.length), lineages };
+        self.granted(from, grants.asked, &grant);
+    }
+
+    /// Re-evaluates whether this node's links are slow.
+    pub(super) fn look_at_links(&self) -> bool {
+        let Inner { round_trips, lease, .. } = &mut *self.lock();
+        round_trips.look(lease.seeds())
+    }
+
+    /// Records a seed node's wall-clock time.
+    fn heard_time(&self, seed: NodeId, times: (Duration, Duration), wall: Duration) {
+        let was_wrong = self.agreed.error(&*self.clock).is_some();
+        let now = self.clock.monotonic();
+        let own = self.clock.wall().saturating_sub(now);
+        let began = {
+            let mut inside = self.lock();
+            inside.clocks.heard(seed, times, wall);
+            inside.clocks.began((self.me, own), inside.lease.seeds(), now)
+        };
+        self.agreed.set(began);
+        if let Some((by, ahead)) = self.agreed.error(&*self.clock).filter(|_| !was_wrong) {
+            let (code, ms) = (codes::CLOCK_WRONG.id, by.as_millis());
+            tracing::error!(code, ms, ahead, "this node's clock is wrong; using the seed nodes' time");
+        }
+    }
+
+    fn granted(&self, seed: NodeId, asked: u64, grant: &Grant) {
+        let served = self.serving.lasts();
+        let times = (Duration::from_micros(asked), now(&*self.clock));
+        let heard = self.lock().lease.granted(seed, times, grant, self.settings.margin);
+        let is_news = match heard {
+            Heard::Until(until) => {
+                self.serving.extend(until);
+                served != self.serving.lasts()
+            }
+            Heard::News(news) => {
+                let mut inside = self.lock();
+                news.iter().for_each(|(group, lineage)| inside.over.raise(group, lineage));
+                true
+            }
+        };
+        if is_news {
+            self.moved.notify_one();
+        }
+    }
+
+    /// Whether a lineage is still valid. The renewal task closes open replicas of ended lineages.
+    pub fn goes_on(&self, group: Group, lineage: Lineage) -> bool {
+        self.lock().over.count(group, lineage)
+    }
+
+    pub(super) fn seeds(&self) -> BTreeSet<NodeId> {
+        self.lock().lease.seeds().clone()
+    }
+
+    /// See [`Lease::is_from_current_seeds`].
+    pub(super) fn is_from_current_seeds(&self) -> bool {
+        self.lock().lease.is_from_current_seeds(now(&*self.clock))
+    }
+
+    /// Enforces a committed fence. Returns whether it is on disk and every grant made without it has expired. Former
+    /// seed nodes confirm too, because a lost node may still ask them.
+    pub(super) fn enforce(&self, (group, lineage): (Group, Lineage)) -> bool {
+        let mut inside = self.lock();
+        let now = now(&*self.clock);
+        if !inside.wanted.lineages.knows(group, lineage) {
+            inside.wanted.lineages.raise(group, lineage);
+            inside.over.raise(group, lineage);
+            inside.seed.raise(group, lineage, now);
+            self.moved.notify_one();
+        }
+        inside.kept.lineages.knows(group, lineage) && inside.seed.is_over(group, lineage, now)
+    }
+
+    /// The state to persist, if it differs from that on disk. Only seed nodes need to store the lease length.
+    pub(super) fn wanted(&self) -> Option<LineageStore> {
+        let Inner { wanted, kept, lease, .. } = &*self.lock();
+        let is_due = wanted.lineages != kept.lineages || (wanted != kept && lease.seeds().contains(&self.me));
+        is_due.then(|| wanted.clone())
+    }
+
+    /// Records that this state is now on disk.
+    pub(super) fn keeps(&self, kept: LineageStore) {
+        self.lock().kept = kept;
+    }
+
+    /// Records a seed node's confirmation of a new lineage.
+    pub(super) fn began(&self, seed: NodeId, begun: Begun) {
+        self.lock().said_over.entry(begun.into()).or_default().insert(seed);
+    }
+
+    pub(super) fn has_confirmed(&self, seed: NodeId, fence: (Group, Lineage)) -> bool {
+        self.lock().said_over.get(&fence).is_some_and(|seeds| seeds.contains(&seed))
+    }
+}
+
+impl Node {
+    /// Whether this node holds a valid node lease.
+    pub fn serves(&self) -> bool {
+        self.peer_handler.leasing.serving.lasts()
+    }
+
+    /// The clock for times that are written to a log or compared with one. It follows the seed nodes if the local
+    /// clock is wrong.
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        self.peer_handler.leasing.agreed_clock()
+    }
+
+    /// The cluster's agreed time.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::ZERO.plus(self.clock().wall())
+    }
+
+    /// Whether [`Self::clock`] is confirmed by a quorum of seed nodes, or there is no other node to ask.
+    pub(crate) fn knows_time(&self) -> bool {
+        let leasing = &self.peer_handler.leasing;
+        leasing.agreed.is_known()
+            || !leasing.links.are_some()
+            || leasing.seeds() == BTreeSet::from([leasing.me])
+    }
+
+    /// The local wall clock's offset and whether it is ahead, if a quorum of seed nodes disagrees with it.
+    pub fn clock_error(&self) -> Option<(Duration, bool)> {
+        self.peer_handler.leasing.agreed.error(&*self.platform.clock)
+    }
+
+    /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.
+    pub fn seeds_missing(&self) -> (Vec<String>, usize) {
+        let (leasing, layout) = (&self.peer_handler.leasing, Arc::clone(&self.known.borrow()));
+        let inside = leasing.lock();
+        let name = |id: NodeId| layout.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
+        (inside.lease.missing(now(&*leasing.clock)).map(name).collect(), inside.lease.seeds().len())
+    }
+
+    /// Renews the node lease, and notifies the local replicas when it is gained or lost. Never returns.
+    pub(super) async fn keep_lease(&self) {
+        let leasing = &self.peer_handler.leasing;
+        let mut served = false;
+        loop {
+            leasing.pulse.step(|| self.keep_histories());
+            self.give_up_histories().await;
+            leasing.ask();
+            let serves = self.serves();
+            if serves != served {
+                served = serves;
+                self.tell_served(serves);
+            }
+            // Renew when woken or on timeout.
+            drop(tokio::time::timeout(leasing.settings.renew, leasing.moved.notified()).await);
+        }
+    }
+
+    /// Closes the replicas of ended lineages. A grant that announced the end counts only afterwards.
+    async fn give_up_histories(&self) {
+        let leasing = &self.peer_handler.leasing;
+        let news = {
+            let inside = leasing.lock();
+            inside.lease.lineages().news_in(&inside.over)
+        };
+        if news.is_empty() {
+            return;
+        }
+        // A replica that is opening may have passed its lineage check already. Wait until the registry lists it.
+        tokio::task::block_in_place(|| drop(leasing.lock_opening()));
+        for (replica_handle, _) in self.registry.all() {
+            let group = (replica_handle.hub, replica_handle.partition);
+            // A replica of the new lineage may have replaced it while another was closing.
+            if news.count(group, Lineage(replica_handle.key.lineage))
+                || self.registry.find(replica_handle.key).is_none()
+            {
+                continue;
+            }
+            let (hub, partition, code) = (group.0.0, group.1.0, codes::HISTORY_OVER.id);
+            tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
+            self.end_replica(group, Lineage(replica_handle.key.lineage + 1)).await;
+        }
+        leasing.lock().lease.adopt(&news);
+    }
+
+    fn tell_served(&self, serves: bool) {
+        let (missing, seeds) = self.seeds_missing();
+        if serves {
+            tracing::info!(?missing, seeds, "acquired the node lease");
+        } else {
+            let code = codes::NOT_SERVING.id;
+            tracing::error!(code, ?missing, seeds, "stopped serving: cannot reach a quorum of seed nodes");
+        }
+        self.registry.all().iter().for_each(|(_, address)| address.send(Event::Woke));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimClock;
+
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_set_back_makes_no_lease_longer() {
+        let day = Duration::from_secs(86_400);
+        let clock = Arc::new(SimClock::new(day * 2));
+        let serving = Serving::not_yet(clock.clone());
+        assert!(!serving.lasts());
+        serving.extend(now(&*clock) + Duration::from_secs(30));
+        clock.advance(Duration::from_secs(29));
+        assert!(serving.lasts());
+        clock.jump_wall(day);
+        clock.advance(Duration::from_secs(1));
+        assert!(!serving.lasts());
+    }
+
+    #[cfg(debug_assertions)]
+    #[test]
+    fn wall_clock_lease_mutant_is_detected() {
+        mutants::set(Some("node-lease-by-the-wall-clock"));
+        let found = std::panic::catch_unwind(a_clock_that_is_set_back_makes_no_lease_longer).is_err();
+        mutants::set(None);
+        assert!(found);
+    }
+}

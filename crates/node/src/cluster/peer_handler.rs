@@ -1,0 +1,392 @@
+//! Handles peer messages for replicas and the control plane, and detects failed nodes.
+//!
+//! Nodes report which peers they can reach. A node is unresponsive only if no node reaches it, so a broken link is
+//! not a failure. A node that reports a failed or stalled WAL also counts as unresponsive. `peers::gateway` handles
+//! calls, work items and watches, and forwards the rest here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::placement::{Absent, NodeLiveness};
+use engine::catalog::{EDITION, NodeView};
+use engine::id::{HubId, NodeId, PartitionId};
+use partition::disk_space::SpaceShortages;
+use partition::jobs::SnapshotJob;
+use partition::mailbox::Mailbox;
+use partition::registry::ReplicaRegistry;
+use runtime::observe::codes;
+use runtime::observe::pulse::Pulse;
+use runtime::transport::frame::{self, Frame, Kind};
+use runtime::transport::links::{FrameHandler, Peer};
+use storage::GroupKey;
+use tokio::sync::Notify;
+
+use super::catalog_cache::OnDisk;
+use super::corrupt_replicas::CorruptReplicas;
+use super::duplicates::DuplicateNodes;
+use super::node_lease::Leasing;
+use super::sealing::EndedReplicas;
+use crate::Node;
+
+/// The state shared between peer sessions and the node's cluster tasks.
+#[derive(Debug)]
+pub struct PeerHandler {
+    pub(crate) registry: ReplicaRegistry,
+    pub copies: Mailbox<SnapshotJob>,
+    /// Snapshots that did not fit on the disk.
+    pub(crate) room: SpaceShortages,
+    /// The node lease.
+    pub(crate) leasing: Leasing,
+    /// The catalog has changed, or may have.
+    pub moved: Arc<Notify>,
+    /// A lease has changed, or may have.
+    pub(crate) leases_moved: Notify,
+    /// Connectivity or the set of nodes has changed.
+    pub(super) heard_moved: Notify,
+    /// Lets the watchdog detect a stalled reconciler task.
+    pub(super) following: Pulse,
+    heard: Mutex<Heard>,
+    /// Serialises connectivity reports, so that peers receive the newest last.
+    telling: Mutex<()>,
+    /// The state of the layout cache.
+    pub(super) on_disk: Mutex<OnDisk>,
+    /// Partitions whose replica here is closed.
+    broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
+    /// The salvaged state of closed replicas with a corrupt log.
+    pub(crate) suspects: CorruptReplicas,
+    /// The replicas of ended lineages that are not quarantined yet.
+    pub(super) ended: EndedReplicas,
+}
+
+/// Why a partition's replica here is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Broken {
+    /// It is corrupt, so a retry would fail too.
+    Damaged(GroupKey),
+    /// It failed to open, and may open after a restart.
+    Failed(GroupKey),
+    /// A rolled-back catalog has given its hub's id to another hub.
+    Contested,
+    /// An operator is restarting it.
+    Restarting,
+    /// An injected fault keeps it closed. If `is_lost`, a recovery treats it as destroyed.
+    Paused { is_lost: bool },
+}
+
+/// The failure detector's state.
+#[derive(Debug, Default)]
+struct Heard {
+    /// Connected nodes, and the peers that each reports.
+    connected: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// The incarnation of each.
+    twins: DuplicateNodes,
+    /// The highest cluster version that each has reported.
+    editions: BTreeMap<NodeId, u32>,
+    /// Each node's last reported number of queued writes. Kept after it disconnects, because the writes remain.
+    queued: BTreeMap<NodeId, u32>,
+    /// Nodes that announced a shutdown and have not returned.
+    left: BTreeSet<NodeId>,
+    /// Nodes, including this one, that currently report a failed or stalled WAL.
+    failed: BTreeSet<NodeId>,
+    /// Nodes that report a slow disk.
+    slow: BTreeSet<NodeId>,
+    /// Nodes that report slow links.
+    slow_links: BTreeSet<NodeId>,
+    silence: NodeLiveness,
+    /// Leader pins. The expiry time is set at the first lookup.
+    held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
+    /// Whether sessions have changed since the last report to the peers.
+    is_news: bool,
+    /// The number of queued writes in that report.
+    told_queued: u32,
+}
+
+/// Adds or removes a node, and returns whether the set changed.
+fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
+    if is_among { nodes.insert(node) } else { nodes.remove(&node) }
+}
+
+impl PeerHandler {
+    pub fn new(registry: ReplicaRegistry, copies: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
+        Self {
+            registry,
+            copies,
+            room: SpaceShortages::default(),
+            leasing,
+            moved: Arc::default(),
+            leases_moved: Notify::default(),
+            heard_moved: Notify::default(),
+            following: Pulse::default(),
+            heard: Mutex::default(),
+            telling: Mutex::default(),
+            on_disk: Mutex::default(),
+            broken: Mutex::default(),
+            suspects: CorruptReplicas::default(),
+            ended: EndedReplicas::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Heard> {
+        // Every update leaves the state consistent, so poisoning is harmless.
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the local replica of a partition from opening.
+    pub(crate) fn broke(&self, place: (HubId, PartitionId), why: Broken) {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).insert(place, why);
+    }
+
+    /// See [`Broken::Contested`].
+    pub(super) fn is_contested(&self, hub: HubId) -> bool {
+        let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
+        broken.get(&(hub, PartitionId(0))) == Some(&Broken::Contested)
+    }
+
+    /// Replicas that did not open.
+    pub(crate) fn unopened(&self) -> Vec<(GroupKey, Broken)> {
+        let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
+        let unopened = broken.values().filter_map(|why| match why {
+            Broken::Damaged(key) | Broken::Failed(key) => Some((*key, *why)),
+            Broken::Contested | Broken::Restarting | Broken::Paused { .. } => None,
+        });
+        unopened.collect()
+    }
+
+    /// Allows the partition to have a local replica again.
+    pub(crate) fn mended(&self, place: (HubId, PartitionId)) {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).remove(&place);
+    }
+
+    /// See [`Broken::Restarting`].
+    pub(crate) fn is_restarting(&self, place: (HubId, PartitionId)) -> bool {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).get(&place) == Some(&Broken::Restarting)
+    }
+
+    /// If the replica is [`Broken::Paused`], whether it counts as lost.
+    pub fn paused(&self, place: (HubId, PartitionId)) -> Option<bool> {
+        let why = self.broken.lock().unwrap_or_else(PoisonError::into_inner).get(&place).copied();
+        if let Some(Broken::Paused { is_lost }) = why { Some(is_lost) } else { None }
+    }
+
+    /// Whether the local replica must stay closed.
+    pub(crate) fn is_broken(&self, hub: HubId, partition: PartitionId) -> bool {
+        self.broken.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&(hub, partition))
+    }
+
+    /// Nodes with which there is a session now.
+    pub fn connected(&self) -> BTreeSet<NodeId> {
+        self.lock().connected.keys().copied().collect()
+    }
+
+    /// The highest cluster version of each connected node that has reported one.
+    pub(super) fn editions(&self) -> BTreeMap<NodeId, u32> {
+        self.lock().editions.clone()
+    }
+
+    /// Whether a connected node has reported that it does not support `edition`.
+    pub(crate) fn is_older(&self, node: NodeId, edition: u32) -> bool {
+        self.lock().editions.get(&node).is_some_and(|supported| *supported < edition)
+    }
+
+    /// The number of queued writes that each other node last reported.
+    pub fn queued(&self) -> BTreeMap<NodeId, u32> {
+        self.lock().queued.clone()
+    }
+
+    /// The connected nodes, and the nodes that announced a shutdown.
+    pub fn there(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+        let heard = self.lock();
+        (heard.connected.keys().copied().collect(), heard.left.clone())
+    }
+
+    /// The nodes that neither this node nor any of its peers can reach.
+    fn absent(&self, nodes: &[NodeView], me: NodeId, (now, replace_after): (Duration, Duration)) -> Absent {
+        let mut heard = self.lock();
+        let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
+        let all = others.copied().chain([me]).filter(|node| !heard.failed.contains(node)).collect();
+        heard.silence.look(nodes, &all, now);
+        Absent {
+            failed: heard.failed.clone(),
+            slow: heard.slow.clone(),
+            slow_links: heard.slow_links.clone(),
+            ..heard.silence.absent(replace_after)
+        }
+    }
+
+    /// The number of unresponsive nodes.
+    #[cfg(test)]
+    pub(super) fn silent(&self) -> usize {
+        self.lock().silence.absent(Duration::ZERO).nodes.len()
+    }
+
+    /// Pins a leader. A duration of zero removes the pin.
+    pub fn hold(&self, hold: frame::Hold) {
+        self.lock().held.insert((HubId(hold.hub), PartitionId(hold.partition)), (hold, None));
+        self.leases_moved.notify_one();
+    }
+
+    /// The leader pins in effect.
+    pub(super) fn held(&self, now: Duration) -> BTreeMap<(HubId, PartitionId), NodeId> {
+        let mut heard = self.lock();
+        heard.held.retain(|_, (hold, until)| {
+            now < *until.get_or_insert(now + Duration::from_secs(hold.seconds.into()))
+        });
+        heard.held.iter().map(|(group, (hold, _))| (*group, NodeId(hold.node))).collect()
+    }
+
+    /// The catalog has changed, or may have.
+    pub fn catalog_moved(&self) {
+        self.moved.notify_one();
+        self.leases_moved.notify_one();
+    }
+}
+
+impl Node {
+    /// The unresponsive nodes, and when their replicas will be replaced.
+    pub fn absent(&self, nodes: &[NodeView]) -> Absent {
+        let now = self.platform.clock.monotonic();
+        self.peer_handler.absent(nodes, self.gateway().me(), (now, self.config.placement.replace_after))
+    }
+
+    /// Records failures as they happen. Otherwise, while the catalog is down, a failure timeout would start only when
+    /// an operator asks for the status.
+    pub(super) async fn keep_listening(&self) {
+        loop {
+            let moved = self.peer_handler.heard_moved.notified();
+            if self.peer_handler.lock().twins.is_in_doubt() {
+                // Check again when woken or on timeout.
+                drop(tokio::time::timeout(self.config.peers.silence_max, moved).await);
+            } else {
+                moved.await;
+            }
+            self.tell_heard();
+            self.refuse_twins();
+            let known = Arc::clone(&self.known.borrow());
+            self.absent(&known.nodes);
+        }
+    }
+
+    fn refuse_twins(&self) {
+        let (me, now) = (self.gateway().me(), self.platform.clock.monotonic());
+        let twins = self.peer_handler.lock().twins.look(me, now, 2 * self.config.peers.silence_max);
+        let Some(twins) = twins else { return };
+        for peer in &twins {
+            let (code, node) = (codes::PEER_TWICE.id, peer.node.0);
+            tracing::error!(code, node, "rejecting a peer: another process uses the same node identity");
+        }
+        self.gateway().links().refuse(twins);
+    }
+
+    /// Reports this node's sessions, queued writes and faults to its peers, if they have changed.
+    pub(super) fn tell_heard(&self) {
+        let _in_order = self.peer_handler.telling.lock().unwrap_or_else(PoisonError::into_inner);
+        let (queued, log) = (self.queued.waiting(), &self.metrics.log);
+        let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
+        let (me, is_slow) = (self.gateway().me(), log.disk_slow.get() != 0);
+        let has_slow_links = self.metrics.partitions.links_slow.get() != 0;
+        let connected = {
+            let mut heard = self.peer_handler.lock();
+            heard.is_news |= note(&mut heard.failed, me, has_failed);
+            heard.is_news |= note(&mut heard.slow, me, is_slow);
+            heard.is_news |= note(&mut heard.slow_links, me, has_slow_links);
+            let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
+            if !std::mem::take(&mut heard.is_news) && !is_more {
+                return;
+            }
+            heard.twins.own.clone()
+        };
+        let (nodes, incarnations) =
+            connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
+        let hears = frame::Hears {
+            nodes,
+            edition: EDITION,
+            queued,
+            incarnations,
+            has_failed,
+            is_slow,
+            has_slow_links,
+        };
+        for node in connected.into_keys() {
+            self.gateway().send(node, Kind::Hears(hears.clone()));
+        }
+    }
+}
+
+impl FrameHandler for PeerHandler {
+    fn connected(&self, peer: Peer) {
+        {
+            let mut heard = self.lock();
+            heard.connected.insert(peer.node, BTreeSet::new());
+            heard.twins.own.insert(peer.node, peer.incarnation);
+            heard.left.remove(&peer.node);
+            heard.failed.remove(&peer.node);
+            heard.silence.ends(peer.node);
+            heard.is_news = true;
+        }
+        self.registry.all().iter().for_each(|(replica_handle, _)| replica_handle.meet(peer.node));
+        self.registry.stir(peer.node);
+        self.leasing.connected(peer.node);
+        self.heard_moved.notify_one();
+        self.catalog_moved();
+    }
+
+    fn heard(&self, from: NodeId, frame: Frame) {
+        let Some(rest) = self.registry.heard(from, frame, &self.copies) else { return };
+        match rest.kind {
+            Some(Kind::CatalogMoved(_)) => self.catalog_moved(),
+            Some(Kind::Raft(message)) => self.suspects.heard(&message),
+            Some(Kind::Hold(hold)) => self.hold(hold),
+            Some(Kind::AsksLease(asks)) => self.leasing.asked(from, asks),
+            Some(Kind::GrantsLease(grants)) => self.leasing.heard(from, grants),
+            Some(Kind::Begins(begun)) => self.leasing.begins(from, begun),
+            Some(Kind::Began(begun)) => self.leasing.began(from, begun),
+            Some(Kind::Leaving(_)) => {
+                self.lock().left.insert(from);
+                self.leases_moved.notify_one();
+            }
+            Some(Kind::Hears(said)) => {
+                let frame::Hears { nodes, edition, queued, incarnations, .. } = said;
+                let mut heard = self.lock();
+                heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
+                heard.queued.insert(from, queued);
+                heard.editions.insert(from, edition);
+                let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
+                let is_news = note(&mut heard.failed, from, said.has_failed);
+                note(&mut heard.slow, from, said.is_slow);
+                note(&mut heard.slow_links, from, said.has_slow_links);
+                for node in &hears {
+                    if !heard.failed.contains(node) {
+                        heard.silence.ends(*node);
+                    }
+                }
+                if let Some(known) = heard.connected.get_mut(&from) {
+                    *known = hears;
+                }
+                drop(heard);
+                if is_news {
+                    // The groups it led may be idle, and its runner cannot notify them.
+                    self.registry.stir(from);
+                }
+                self.heard_moved.notify_one();
+            }
+            _ => {}
+        }
+    }
+
+    fn lost(&self, peer: Peer) {
+        let mut heard = self.lock();
+        heard.connected.remove(&peer.node);
+        heard.twins.own.remove(&peer.node);
+        heard.twins.said.remove(&peer.node);
+        heard.editions.remove(&peer.node);
+        // It may restart and connect only to other nodes.
+        heard.failed.remove(&peer.node);
+        heard.slow.remove(&peer.node);
+        heard.slow_links.remove(&peer.node);
+        heard.is_news = true;
+        drop(heard);
+        self.heard_moved.notify_one();
+        self.registry.stir(peer.node);
+    }
+}

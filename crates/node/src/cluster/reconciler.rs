@@ -1,0 +1,219 @@
+//! Drives [`control::Reconciler`] on a real node, and runs the node's other cluster tasks.
+//!
+//! A round starts when a node announces a catalog change, and periodically. The driver executes one action at a time
+//! and waits for its result. The decisions and their order are in the `control` crate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::{Action, Event, Layout, Reconciler};
+use engine::catalog::{self, CATALOG, HubView, RegisterNode};
+use engine::id::PartitionId;
+use partition::messages::Unavailable;
+use runtime::observe::codes;
+use tokio::sync::RwLockReadGuard;
+use tokio::task::JoinSet;
+
+use super::leases;
+use crate::hub::mismatch;
+use crate::layout::LastAsked;
+use crate::{HubError, Node, StartError};
+
+/// The time between rounds when no change is announced.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay after a failed round.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long a starting node waits for the catalog before it uses the cached layout.
+const CATALOG_WAIT: Duration = Duration::from_secs(5);
+
+/// Runs the node's cluster tasks until `stop`. `about` is the node's description, to be kept current in the catalog.
+pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future<Output = ()>) {
+    // A separate task, so that disk I/O in a round cannot delay renewal. Dropping the set aborts it.
+    let (mut renewal, renewing) = (JoinSet::new(), Arc::clone(&node));
+    renewal.spawn(async move { renewing.keep_lease().await });
+    // Diagnosis must not wait for that disk either.
+    let watching = Arc::clone(&node);
+    renewal.spawn(async move {
+        tokio::join!(biased; watching.serve_evidence(), watching.serve_restarts(), watching.watch_outages());
+    });
+    let rounds = async {
+        let mut driver = Driver::new(&node, about);
+        loop {
+            let pause = match driver.round().await {
+                Ok(()) => ROUND_INTERVAL,
+                Err(why) => {
+                    tracing::debug!(%why, "cannot reconcile with the catalog; retrying");
+                    RETRY_DELAY
+                }
+            };
+            drop(tokio::time::timeout(pause, node.peer_handler.moved.notified()).await);
+        }
+    };
+    // With its own driver, because the other one is waiting for the catalog.
+    let fallback = async {
+        tokio::time::sleep(CATALOG_WAIT).await;
+        if let Some(cached) = node.fallback_layout()
+            && let Err(why) = Driver::new(&node, None).drive(Event::CatalogUnreachable(cached)).await
+        {
+            tracing::debug!(%why, "cannot apply the cached catalog");
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        () = stop => {}
+        Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "a cluster task failed: {ended}"),
+        () = Box::pin(rounds) => {}
+        () = node.keep_listening() => {}
+        () = Box::pin(node.report_seed_sets()) => {}
+        () = node.keep_reporting() => {}
+        () = node.keep_suspects() => {}
+        () = leases::run(Arc::clone(&node)) => {}
+        () = leases::failback::run(Arc::clone(&node)) => {}
+        () = Box::pin(leases::follow_driver::run(&node)) => {}
+        () = Box::pin(crate::work_reports::serve(&node)) => {}
+        () = Box::pin(fallback) => {}
+    }
+    renewal.shutdown().await;
+}
+
+/// Executes the reconciler's actions.
+pub(super) struct Driver<'a> {
+    node: &'a Arc<Node>,
+    reconciler: Reconciler,
+    last_read: Option<LastAsked>,
+    /// Held from before the catalog is read until the hubs are synced, so that a round cannot undo a newer change.
+    hubs_guard: Option<RwLockReadGuard<'a, ()>>,
+}
+
+impl<'a> Driver<'a> {
+    pub(super) fn new(node: &'a Arc<Node>, about: Option<RegisterNode>) -> Self {
+        let reconciler = Reconciler::new(about, node.config.placement.discard_forked);
+        Self { node, reconciler, last_read: None, hubs_guard: None }
+    }
+
+    /// Reads the catalog once and acts on it.
+    pub(super) async fn round(&mut self) -> Result<(), HubError> {
+        self.hubs_guard = Some(self.node.looking_at_hubs.read().await);
+        let result = self.drive(Event::Start(self.node.last_accepted_layout())).await;
+        self.hubs_guard = None;
+        result
+    }
+
+    async fn drive(&mut self, event: Event) -> Result<(), HubError> {
+        let mut stack = vec![Action::Step(event)];
+        while let Some(action) = stack.pop() {
+            stack.extend(self.execute(action).await?.into_iter().rev());
+        }
+        Ok(())
+    }
+
+    /// Returns the actions to execute next. An error ends the round.
+    async fn execute(&mut self, action: Action) -> Result<Vec<Action>, HubError> {
+        let (node, mut events) = (self.node, Vec::new());
+        match action {
+            Action::Step(event) => return Ok(self.reconciler.step(event, &**node)),
+            Action::ReadCatalog => {
+                events.push(Event::CatalogRead(Arc::new(node.layout_after(&mut self.last_read).await?)))
+            }
+            Action::ReadAuditEvent(number) => {
+                events.push(Event::AuditRead(node.audit_events(number - 1, 1).await?))
+            }
+            Action::ReportRollback(leader) => node.report_rollback(leader),
+            Action::CloseContestedHub(hub) => node.close_contested(&hub).await,
+            Action::Accept(layout) => {
+                node.metrics.partitions.catalog_older.set(0);
+                node.cache_layout(&layout);
+            }
+            Action::Configure(layout) => {
+                node.peer_handler.leasing.know(&layout);
+                node.gateway().agreed().hear(layout.cluster_settings.edition());
+                Box::pin(node.quarantine_old_lineages(&layout)).await;
+            }
+            Action::Register(about) => {
+                let (id, refusal) = (about.id, node.register(about).await?.err());
+                events.extend(refusal.map(|why| Event::RegistrationRefused(id, why)));
+            }
+            Action::ReportRefusal(why) => {
+                tracing::error!(code = codes::NODE_REFUSED.id, %why, "the catalog rejected this node's registration");
+            }
+            Action::AnnounceChange => node.catalog_moved(),
+            Action::DropHub(hub) => node.drop_hub(hub).await,
+            Action::SyncHub { hub, is_required } => match node.sync_hub(&hub).await {
+                Err(why) if !is_required => tracing::debug!(hub = hub.name, %why, "cannot open task hub"),
+                result => result?,
+            },
+            Action::OpenReplica(group, spec, hub) => {
+                node.open_replica(group, &spec, hub.as_ref());
+                // Opening takes several syncs, and failure detection and app leases share this task.
+                tokio::task::yield_now().await;
+            }
+            Action::HubsSynced => self.hubs_guard = None,
+            Action::SetMembers(placement, reachable) => node.set_members(&placement, &reachable),
+            Action::QueryMembers(queries) => events = node.query_members(queries).await,
+            Action::CompareWithLeader(key, position) => {
+                events.extend(node.is_redundant(key, position).await.then_some(Event::Redundant(key)));
+            }
+            Action::RemoveReplica(key) => node.remove_replica(key).await,
+            Action::Evict(key, placement) => events.extend(node.evict(key, placement).await),
+            Action::MarkEvicted(key) => node.mark_evicted(key),
+            Action::Quarantine(key) => node.quarantine(key),
+            Action::ReportShortage(step) => events.extend(node.report_shortage(step).await),
+            Action::Publish(layout) => node.publish(layout),
+            Action::PlanMoves(request) => {
+                events.extend(tokio::task::spawn_blocking(|| request.run()).await.ok())
+            }
+            Action::ProposeMoves(moves) => node.propose_moves(&moves).await,
+            Action::RaiseEdition(raise) => node.propose_edition(raise).await,
+        }
+        Ok(events.into_iter().map(Action::Step).collect())
+    }
+}
+
+impl Node {
+    /// If this node has a catalog replica, waits until the catalog has a leader. A new catalog is durable from then
+    /// on.
+    pub async fn has_founded(&self) -> Result<(), StartError> {
+        if self.registry.get(CATALOG, PartitionId(0)).is_some() {
+            self.catalog.route.leads().await.map_err(StartError::Catalog)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a node to the catalog, or updates its description.
+    pub async fn register(
+        &self,
+        node: RegisterNode,
+    ) -> Result<Result<catalog::NodeView, catalog::Refusal>, Unavailable> {
+        match self.change_layout(catalog::Command::RegisterNode(node)).await? {
+            catalog::Reply::Node(node) => Ok(Ok(node)),
+            catalog::Reply::Refused(why) => Ok(Err(why)),
+            _ => Err(mismatch()),
+        }
+    }
+
+    async fn sync_hub(&self, hub: &HubView) -> Result<(), HubError> {
+        if hub.deleted.is_none() {
+            return self.open_hub(hub).await.map(drop);
+        }
+        if self.open_hub_of(hub.id).is_some() {
+            self.close_hub(hub.id).await;
+        }
+        self.keep_closed(hub).await;
+        Ok(())
+    }
+
+    fn publish(&self, layout: Arc<Layout>) {
+        if !layout.is_kept {
+            self.known.send_replace(layout);
+            self.ready.send_replace(true);
+            // Newly opened replicas need to learn their hub's owner.
+            self.peer_handler.leases_moved.notify_one();
+        } else if !self.is_ready() {
+            // Otherwise the catalog has responded meanwhile, and its layout is newer than the cache.
+            self.ready.send_replace(true);
+            self.known.send_replace(layout);
+            self.peer_handler.heard_moved.notify_one();
+        }
+    }
+}

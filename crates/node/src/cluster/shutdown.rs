@@ -1,0 +1,48 @@
+//! Transfers leadership before a graceful shutdown, so that no group waits for an election timeout.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use engine::id::NodeId;
+use partition::messages::Event;
+use runtime::transport::frame::{Kind, Leaving};
+use runtime::transport::links::Lane;
+
+use crate::Node;
+
+/// How long to wait for the transfers.
+const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+
+impl Node {
+    /// Transfers every local leadership and waits briefly. Announces the shutdown both before and after, so that the
+    /// site's hubs fail over immediately even under a new catalog leader.
+    pub async fn hand_over(&self) {
+        let connected = self.peer_handler.connected();
+        self.say_leaving(&connected);
+        let mut leaving = Vec::new();
+        for (replica_handle, address) in self.registry.all() {
+            let route = self.gateway().route((replica_handle.hub, replica_handle.partition));
+            let to: Vec<u64> = connected.iter().filter_map(|node| replica_handle.replica_on(*node)).collect();
+            if route.at_home(|_| ()).is_some() && !to.is_empty() {
+                address.send(Event::HandOver { to });
+                leaving.push(route);
+            }
+        }
+        let left = async {
+            for route in leaving {
+                route.until_here(false).await;
+            }
+        };
+        if tokio::time::timeout(HAND_OVER_MAX, left).await.is_err() {
+            tracing::info!("could not transfer the leadership of every partition in time");
+        }
+        self.say_leaving(&connected);
+    }
+
+    fn say_leaving(&self, to: &BTreeSet<NodeId>) {
+        for node in to {
+            // A node that misses this detects the failure by timeout.
+            let _sent = self.gateway().links().send(*node, Lane::Urgent, Kind::Leaving(Leaving {}));
+        }
+    }
+}

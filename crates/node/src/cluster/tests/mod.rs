@@ -1,0 +1,393 @@
+//! Tests of several nodes in one process, over links that can be cut: growth from one node, and node failure.
+
+mod disk_space;
+mod edition;
+mod leader_balance;
+mod lease;
+mod liveness;
+mod node_lease;
+mod panics;
+mod repair;
+mod restoring;
+mod rollback;
+mod work;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use control::placer;
+use engine::catalog::{self, Mode, NodeState, RemoveNode, SetNodeState};
+use engine::catalog::{CreateCredential, Role};
+use engine::id::{InstanceId, NodeId, PartitionId};
+use engine::partition::command::{Command, RaiseEvent, StartOrchestration};
+use engine::partition::effect::Reply;
+use partition::messages::Unavailable;
+use replication::Membership;
+
+use super::reconciler::Driver;
+use crate::credentials::{Access, token_hash};
+use crate::testing::cluster::*;
+use crate::{Hub, HubError, Node, StartError};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_grows_from_one_node_and_survives_losing_it() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    for number in 0..20 {
+        assert!(matches!(begin(&hub, &format!("order-{number}")).await, Reply::Started { .. }));
+    }
+    first.has_voters(1).await;
+    let second = first.with_another(&net, 2).await;
+    let third = first.with_another(&net, 3).await;
+    third.has_voters(3).await;
+    // Any node serves.
+    let there = third.hub().await;
+    assert!(matches!(begin(&there, "order-20").await, Reply::Started { .. }));
+    assert!(second.hub().await.instance(&instance("order-3"), false).await.expect("an answer").is_some());
+    drop(hub);
+    let disk = first.end(&net).await;
+    assert!(matches!(begin(&there, "order-21").await, Reply::Started { .. }));
+    for number in 0..22 {
+        let id = instance(&format!("order-{number}"));
+        assert!(there.instance(&id, false).await.expect("an answer").is_some(), "{id} is lost");
+    }
+    // The node restarts with its old disk and catches up.
+    let first = start(&net, 1, disk).await;
+    let hub = first.hub().await;
+    let event = Command::RaiseEvent(RaiseEvent {
+        instance: "order-21".to_owned(),
+        name: "paid".to_owned(),
+        ..RaiseEvent::default()
+    });
+    assert_eq!(hub.ask(&instance("order-21"), event).await.expect("a leader takes it"), Reply::Done);
+    drop((hub, there));
+    for member in [first, second, third] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn second_node_can_be_lost_without_reducing_availability() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
+    let second = first.with_another(&net, 2).await;
+    first.node.create_hub("later", (2, Mode::Conservative), "ann").await.expect("it is created");
+    let mut known = first.node.known();
+    let placed = known.wait_for(|layout| {
+        let is_whole = layout.nodes.len() == 2 && layout.placements.len() == 5;
+        is_whole && placer::moves(layout, &BTreeSet::new()).is_empty()
+    });
+    let placed =
+        tokio::time::timeout(PATIENCE, placed).await.expect("there is nothing to move").expect("it runs");
+    let nodes = |it: &catalog::PlacementView| it.replicas.iter().map(|it| it.node.0).collect::<Vec<_>>();
+    assert_eq!(placed.placements.iter().map(nodes).collect::<Vec<_>>(), vec![[1]; 5]);
+    drop(placed);
+    second.end(&net).await;
+    assert!(matches!(begin(&hub, "order-2").await, Reply::Started { .. }));
+    drop(hub);
+    first.end(&net).await;
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_comes_back_after_all_its_nodes_were_down_at_once() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    assert!(matches!(begin(&*first.hub().await, "order-1").await, Reply::Started { .. }));
+    let second = first.with_another(&net, 2).await;
+    let third = first.with_another(&net, 3).await;
+    third.has_voters(3).await;
+    let mut disks = Vec::new();
+    for member in [first, second, third] {
+        disks.push((member.id.0, member.end(&net).await));
+    }
+    let mut members = Vec::new();
+    for (id, disk) in disks {
+        members.push(start(&net, id, disk).await);
+    }
+    let found = async {
+        let mut often = tokio::time::interval(Duration::from_millis(50));
+        loop {
+            often.tick().await;
+            if let Ok(hub) = members[2].node.hub("orders").await
+                && let Ok(Some(_)) = hub.instance(&instance("order-1"), false).await
+            {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, found).await.expect("somebody leads the catalog, and then the hub");
+    for member in members {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    assert!(matches!(begin(&*first.hub().await, "order-1").await, Reply::Started { .. }));
+    let second = first.with_another(&net, 2).await;
+    let third = first.with_another(&net, 3).await;
+    third.has_voters(3).await;
+    let (name, secret_hash) = ("ann".to_owned(), token_hash("her token").to_vec().into());
+    let ann = CreateCredential {
+        name,
+        secret_hash,
+        roles: vec![Role::Viewer.into()],
+        ..CreateCredential::default()
+    };
+    let let_in = Access::default().change(&third.node, catalog::Command::CreateCredential(ann)).await;
+    assert_eq!(let_in, Ok(catalog::Reply::Noted));
+    let disk = first.end(&net).await;
+    second.end(&net).await;
+    let third = start(&net, 3, third.end(&net).await).await;
+    let (mut known, access) = (third.node.known(), Access::default());
+    let knows_ann = async {
+        let mut often = tokio::time::interval(Duration::from_millis(20));
+        while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {
+            often.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, access.follow(&third.node, knows_ann)).await.expect("it remembers");
+    assert!(known.borrow().is_kept);
+    let hub = third.node.open_hub_named("orders").expect("the hub is open");
+    assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
+    assert!(third.node.is_ready());
+    // A second node restores the quorum of both the hub and the catalog.
+    let first = start(&net, 1, disk).await;
+    let heard = known.wait_for(|layout| !layout.is_kept);
+    drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog is heard"));
+    assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
+    drop(hub);
+    for member in [first, third] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let hub = first.hub().await;
+    assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
+    let mut others = Vec::new();
+    for number in 2..=4 {
+        others.push(first.with_another(&net, number).await);
+    }
+    first.has_voters(3).await;
+    // A deleted hub can be undeleted, so its replicas move too.
+    first.node.create_hub("old", (1, Mode::Conservative), "ann").await.expect("it is created");
+    first.node.delete_hub("old", "ann").await.expect("it is deleted");
+    let drain = SetNodeState { node: 1, state: NodeState::Draining.into(), version: None };
+    let reply = first.node.change_layout(catalog::Command::SetNodeState(drain)).await.expect("a leader");
+    assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
+    others[0].node.catalog_moved();
+    let mut known = others[1].node.known();
+    let emptied = known.wait_for(|layout| {
+        layout
+            .placements
+            .iter()
+            .flat_map(|placement| &placement.replicas)
+            .all(|replica| replica.node != first.id)
+    });
+    drop(tokio::time::timeout(PATIENCE, emptied).await.expect("replicas are placed elsewhere"));
+    others[0].has_voters(3).await;
+    let left = async {
+        let mut known = first.node.known();
+        while !first.node.registry.all().is_empty() {
+            known.changed().await.expect("the node is there");
+        }
+    };
+    tokio::time::timeout(PATIENCE, left).await.expect("nothing of it stays");
+    let remove = catalog::Command::RemoveNode(RemoveNode { node: 1 });
+    let reply = others[0].node.change_layout(remove).await.expect("a leader");
+    assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
+    drop(hub);
+    first.end(&net).await;
+    let hub = others[2].hub().await;
+    assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
+    drop(hub);
+    for member in others {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_that_failed_to_open_is_not_recreated() {
+    let net = Net::new();
+    let disk = platform::fault::SimDisk::new(1);
+    let node = start(&net, 1, disk.clone()).await;
+    assert!(matches!(begin(&*node.hub().await, "order-1").await, Reply::Started { .. }));
+    node.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    node.end(&net).await;
+    for partition in 0..2 {
+        let path = format!("/data/tables/hub-1-partition-{partition}.redb");
+        assert!(disk.flip_bit(Path::new(&path), 0, 0), "there is a file");
+    }
+    let node = start(&net, 1, disk).await;
+    node.node.undelete_hub("orders", "ann").await.expect("the catalog brings it back");
+    let hub = node.hub().await;
+    let metrics = node.node.metrics();
+    let halted = async {
+        while metrics.partitions.halted.get() < 2 {
+            node.node.catalog_moved();
+            let mut known = node.node.known();
+            known.changed().await.expect("the node is there");
+        }
+    };
+    tokio::time::timeout(PATIENCE, halted).await.expect("it is counted");
+    for _ in 0..3 {
+        node.node.catalog_moved();
+        let mut known = node.node.known();
+        known.changed().await.expect("the node is there");
+    }
+    assert_eq!(metrics.partitions.halted.get(), 2, "it is not tried again");
+    assert!(
+        node.node.registry.all().iter().all(|(replica_handle, _)| replica_handle.hub != hub.id()),
+        "nothing was made in its place"
+    );
+    drop(hub);
+    node.end(&net).await;
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    first.has_voters(1).await;
+    // The node misses the removal of the hub with this name, as if it happened through another node.
+    drop(first.stop);
+    first.following.await.expect("no panic");
+    let delete = catalog::Command::DeleteHub(catalog::DeleteHub { name: "orders".to_owned() });
+    let remove = catalog::Command::RemoveHub(catalog::RemoveHub { name: "orders".to_owned() });
+    for command in [delete, remove] {
+        first.node.change_layout(command).await.expect("the catalog answers");
+    }
+    let told = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
+    assert!(matches!(told, Some(HubError::Unavailable(Unavailable::Unknown))), "{told:?}");
+    assert_eq!(first.node.hubs().await.expect("the catalog answers").len(), 1);
+    first.node.stop().await.expect("an orderly stop");
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    first.has_voters(1).await;
+    drop(first.stop);
+    first.following.await.expect("no panic");
+    // The reconciler yields after opening each replica, and reaches this hub before "orders".
+    let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
+    let node = Arc::clone(&first.node);
+    let mut look = Box::pin(async move { Driver::new(&node, None).round().await });
+    let half_way = std::future::poll_fn(|context| {
+        assert!(look.as_mut().poll(context).is_pending(), "it pauses");
+        first.node.registry.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
+    });
+    tokio::time::timeout(PATIENCE, half_way).await.expect("the replica is opened");
+    let goes_on = async {
+        let is_deleted = |hub: &catalog::HubView| hub.deleted.is_some();
+        while !first.node.hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
+        look.await.expect("the catalog answers");
+    };
+    let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), goes_on).0 };
+    tokio::time::timeout(PATIENCE, both).await.expect("both end").expect("it is deleted");
+    let found = first.node.known_hub("orders").await.err();
+    assert!(matches!(found, Some(HubError::Deleted(_))), "{found:?}");
+    first.node.stop().await.expect("an orderly stop");
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_to_a_deleted_hub_through_a_stale_node_survive_undelete() {
+    let net = Net::new();
+    let ([first, second, third], hub) = leader_balance::three(&net).await;
+    drop(second.hub().await);
+    let does_not_follow = second.node.looking_at_hubs.write().await;
+    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    assert!(matches!(begin(&*second.hub().await, "order-1").await, Reply::Started { .. }));
+    drop(does_not_follow);
+    let back = first.node.undelete_hub("orders", "ann").await.expect("it is brought back");
+    assert!(back.instance(&instance("order-1"), false).await.expect("an answer").is_some());
+    drop(back);
+    leader_balance::end(&net, [first, second, third], hub).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let old = first.hub().await;
+    let mut others = Vec::new();
+    for number in 2..=3 {
+        others.push(first.with_another(&net, number).await);
+    }
+    first.has_voters(3).await;
+    first.node.delete_hub("orders", "ann").await.expect("it is deleted");
+    first.node.remove_hub("orders", "ann").await.expect("it is removed");
+    let new = first.hub().await;
+    assert_ne!(new.id(), old.id());
+    first.has_voters(3).await;
+    for other in &others {
+        let opened = async {
+            let mut known = other.node.known();
+            while other.node.open_hub_named("orders").is_none_or(|hub| hub.id() != new.id())
+                || other.node.registry.all().iter().any(|(replica_handle, _)| replica_handle.hub == old.id())
+                || other.node.registry.get(new.id(), PartitionId(1)).is_none()
+            {
+                known.changed().await.expect("the node is there");
+            }
+        };
+        tokio::time::timeout(PATIENCE, opened).await.expect("the new hub is open");
+    }
+    drop(old);
+    first.end(&net).await;
+    assert!(matches!(begin(&*others[0].hub().await, "order-1").await, Reply::Started { .. }));
+    drop(new);
+    for member in others {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
+    let net = Net::new();
+    let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
+    let second = first.with_another(&net, 2).await;
+    for member in [&first, &second] {
+        let mut known = member.node.known();
+        let raised = known.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
+        drop(tokio::time::timeout(PATIENCE, raised).await.expect("both know it"));
+        assert_eq!(member.node.gateway().agreed().edition(), catalog::EDITION);
+    }
+    for member in [first, second] {
+        member.end(&net).await;
+    }
+    net.cable.unplug();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_that_an_older_node_would_misread_does_not_reach_the_log() {
+    let node = open(&Net::new(), (1, "none"), &platform::fault::SimDisk::new(1)).await;
+    node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
+    let entries = node.metrics().log.commits.get();
+    let create = catalog::CreateHub { placement: Some(Default::default()), ..Default::default() };
+    let told = node.change_layout(catalog::Command::CreateHub(create)).await;
+    assert_eq!(told, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
+    assert_eq!(node.metrics().log.commits.get(), entries);
+    node.stop().await.expect("an orderly stop");
+}

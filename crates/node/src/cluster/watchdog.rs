@@ -1,0 +1,88 @@
+//! Detects that this node has stalled or has a slow disk or slow links, and gives up leadership meanwhile.
+//!
+//! A hanging disk returns no error and its node still responds to peers, so failure detection misses it. Every task
+//! or thread that may block on the disk therefore has a pulse, which this task checks without touching the disk.
+//! `partition::replica::leadership` has the replicas' reaction.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+
+use partition::address::Address;
+use partition::messages::Event;
+use prometheus_client::metrics::gauge::Gauge;
+use runtime::observe::codes;
+use runtime::observe::pulse::LOOKS;
+use tokio::time::MissedTickBehavior;
+
+use crate::Node;
+
+/// Watches the node until `stop`. To be run as a task of its own.
+pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let runners = node.runners.iter().map(|runner| ("a runner", runner.pulse()));
+    let pulses = [
+        ("the log", node.log.pulse()),
+        ("the reconciler", &node.peer_handler.following),
+        ("node lease renewal", &node.peer_handler.leasing.pulse),
+    ]
+    .into_iter();
+    let mut watched: Vec<_> = pulses.chain(runners).map(|(who, pulse)| (who, pulse.watched())).collect();
+    let mut looks = tokio::time::interval(node.config.storage.stall_after / LOOKS);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stop = pin!(stop);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut stop => return,
+            _ = looks.tick() => {}
+        }
+        let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.look().then_some(*who));
+        node.tell_stalled(&stalled.collect::<Vec<_>>());
+        if node.tables_lag() {
+            node.log.limp().shows();
+        }
+        node.tell_slow(&codes::SYNC_SLOW, &node.metrics.log.disk_slow, node.log.limp().look());
+        node.tell_slow(
+            &codes::LINKS_SLOW,
+            &node.metrics.partitions.links_slow,
+            node.peer_handler.leasing.look_at_links(),
+        );
+    }
+}
+
+impl Node {
+    /// Runs the reconciler's task under the watchdog, because it can block on the disk.
+    pub async fn watch_following(&self, following: impl Future<Output = ()>) {
+        let mut following = pin!(following);
+        poll_fn(|context| self.peer_handler.following.step(|| following.as_mut().poll(context))).await;
+    }
+
+    fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
+        let was_slow = shown.set(is_slow.into()) != 0;
+        match (was_slow, is_slow) {
+            (false, true) => tracing::warn!(code = what.id, "{} (repeatedly)", what.title),
+            (true, false) => tracing::info!(over = what.id, "node is no longer slow"),
+            (false, false) | (true, true) => return,
+        }
+        self.tell_heard();
+    }
+
+    fn tell_stalled(&self, who: &[&str]) {
+        let is_stalled = !who.is_empty();
+        let was_stalled = self.metrics.log.stalled.set(is_stalled.into()) != 0;
+        if is_stalled || was_stalled {
+            // Repeat a stall at every check, for newly opened replicas. Its end is sent once.
+            let send = if is_stalled { Address::send_unless_flooded } else { Address::send };
+            self.registry.all().iter().for_each(|(_, address)| send(address, Event::Stalled(is_stalled)));
+            self.tell_heard();
+        }
+        // Log last, because the log may be on the same disk.
+        match (was_stalled, is_stalled) {
+            (false, true) => {
+                tracing::error!(code = codes::STALLED.id, who = who.join(", "), "the node has stalled")
+            }
+            (true, false) => tracing::info!("node recovered from a stall"),
+            (false, false) | (true, true) => {}
+        }
+    }
+}

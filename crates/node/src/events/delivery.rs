@@ -1,0 +1,310 @@
+//! Runs one webhook sender per subscription and partition of each open task hub.
+//!
+//! A new leader configures the partition's feed from the settings, then starts its senders. They stop with
+//! the leadership, hub or server; their progress is in the log. Concurrency is limited per subscription, so a
+//! stalled receiver delays no other.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::PartitionId;
+use engine::partition::command::Command;
+use engine::partition::effect::Growth;
+use engine::partition::feed::command::ConfigureFeed;
+use engine::partition::feed::{FeedStatus, LifecycleEvent};
+use partition::messages::Unavailable;
+use runtime::config::Subscription;
+use runtime::observe::codes;
+use runtime::webhook::envelope::{self, Origin};
+use runtime::webhook::post::Outcome;
+use runtime::webhook::post::{self, Connections};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::lease;
+use super::receiver::Receiver;
+use super::sender::{Step, Terms, WebhookSender, pause_after};
+use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+
+/// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
+const PAGE: usize = 512;
+/// Acknowledgements are batched, because each costs a log entry.
+const ACKNOWLEDGED_TOGETHER: u64 = 512;
+
+/// State shared by all webhook senders of a node.
+#[derive(Debug)]
+struct Shared {
+    node: Arc<Node>,
+    connections: Connections,
+}
+
+/// Delivers until `stop`.
+pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let settings = &node.config().events;
+    let by_https = settings
+        .subscriptions
+        .iter()
+        .chain(&settings.cluster_subscriptions)
+        .any(|known| known.url.scheme_str() == Some("https"));
+    let connections = post::connect(by_https, settings.posts_max);
+    let mut announcers = JoinSet::new();
+    for subscription in &settings.cluster_subscriptions {
+        announcers.spawn(super::outages::announce(
+            Arc::clone(&node),
+            subscription.clone(),
+            connections.clone(),
+        ));
+    }
+    let shared = Arc::new(Shared { connections, node: Arc::clone(&node) });
+    for_each_open_hub(&node, stop, |hub| serve_hub(Arc::clone(&shared), hub)).await;
+    announcers.shutdown().await;
+}
+
+/// Serves the hub's locally led partitions.
+async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
+    let settings = &shared.node.config().events;
+    let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name());
+    let subscriptions = of_hub
+        .map(|known| (known.clone(), Arc::new(Receiver::new(&shared.node, known, &shared.connections))))
+        .collect();
+    let serving = Arc::new(Serving {
+        keep: settings.feed_of(hub.name()).map_or(0, |feed| feed.keep),
+        subscriptions,
+        shared: Arc::clone(&shared),
+        hub: Arc::clone(&hub),
+    });
+    for_each_led_partition(&hub, |partition| {
+        let serving = Arc::clone(&serving);
+        Some(move || Arc::clone(&serving).serve(partition))
+    })
+    .await;
+}
+
+/// The delivery settings shared by a hub's partitions.
+#[derive(Debug)]
+struct Serving {
+    shared: Arc<Shared>,
+    hub: Arc<Hub>,
+    subscriptions: Vec<(Subscription, Arc<Receiver>)>,
+    keep: u64,
+}
+
+impl Serving {
+    /// Configures the partition's feed and runs its senders until cancelled.
+    async fn serve(self: Arc<Self>, partition: PartitionId) {
+        let standing = self.configured(partition).await;
+        let mut webhook_senders = JoinSet::new();
+        for (subscription, receiver) in &self.subscriptions {
+            let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
+            let upto = upto.map_or(standing.last, |known| known.upto);
+            let run = Run {
+                shared: Arc::clone(&self.shared),
+                hub: Arc::clone(&self.hub),
+                partition,
+                lineage: standing.lineage,
+                subscription: subscription.clone(),
+                receiver: Arc::clone(receiver),
+            };
+            webhook_senders.spawn(run.go(upto));
+        }
+        if partition == lease::TOLD_IN && standing.keep > 0 {
+            let node = &self.shared.node;
+            tokio::join!(
+                lease::tell(node, &self.hub, standing.lease),
+                Box::pin(super::apps::watch(node, &self.hub))
+            );
+        }
+        while webhook_senders.join_next().await.is_some() {}
+        // Nothing more to do in this leadership.
+        std::future::pending::<()>().await;
+    }
+
+    /// Configures a partition's feed, retrying until it succeeds, and returns its status.
+    async fn configured(&self, partition: PartitionId) -> FeedStatus {
+        let mut failures = 0;
+        loop {
+            match self.configure(partition).await {
+                Ok(standing) => return standing,
+                Err(why) => {
+                    let hub = self.hub.name();
+                    tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "event feed is not configured yet");
+                    failures += 1;
+                    tokio::time::sleep(pause_after(failures)).await;
+                }
+            }
+        }
+    }
+
+    /// Keeps subscriptions unknown to this node: other nodes may have them configured, so their events must wait.
+    async fn configure(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
+        let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
+        let names = standing.subscriptions.iter().map(|known| &known.name);
+        let unknown: Vec<&String> =
+            names.clone().filter(|name| !settings.names(self.hub.name(), name)).collect();
+        let mut keep = self.keep;
+        if !unknown.is_empty() {
+            let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
+            tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events are waiting for a node that has their subscription configured");
+            keep = keep.max(standing.keep);
+        }
+        // Retention may have been raised for a failed receiver on every node but this one.
+        let is_behind = |upto: u64| standing.last.saturating_sub(upto) > keep;
+        let goes_on = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
+        if standing.subscriptions.iter().any(|known| goes_on(&known.name) && is_behind(known.upto)) {
+            keep = keep.max(standing.keep);
+        }
+        let wanted: BTreeSet<&String> =
+            self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
+        // A previous leader may have stopped while deleting the feed's events.
+        let has_leftovers = keep == 0 && standing.last >= standing.first.max(1);
+        if standing.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
+            return Ok(standing);
+        }
+        let wanted = ConfigureFeed { keep, subscriptions: wanted.into_iter().cloned().collect() };
+        self.hub.ask_partition(partition, Command::ConfigureFeed(wanted)).await?;
+        self.hub.feed(partition).await
+    }
+}
+
+/// A running webhook sender.
+#[derive(Debug)]
+struct Run {
+    shared: Arc<Shared>,
+    hub: Arc<Hub>,
+    partition: PartitionId,
+    lineage: u64,
+    subscription: Subscription,
+    receiver: Arc<Receiver>,
+}
+
+impl Run {
+    async fn go(self, upto: u64) {
+        let retry_for = self.shared.node.config().events.retry_for;
+        let terms = Terms {
+            subscription: self.subscription.name.clone(),
+            wanted: self.subscription.wanted.clone(),
+            batch: self.subscription.batch,
+            retry_for,
+            acknowledged_together: ACKNOWLEDGED_TOGETHER,
+        };
+        let mut webhook_sender = WebhookSender::new(terms, upto);
+        let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
+        let (mut asked, mut failure) = (*growth.borrow(), None);
+        loop {
+            // Interleave new events and dead letters, so that neither starves the other.
+            if growth.has_changed().unwrap_or(false) {
+                tell_growth(&mut webhook_sender, &mut growth, &mut asked);
+            }
+            let step = webhook_sender.next(self.now());
+            let done = match step {
+                Step::Read { after } => self.read(&mut webhook_sender, after).await,
+                Step::ReadLetters { after } => self.read_letters(&mut webhook_sender, after).await,
+                Step::Acknowledge(told) => {
+                    let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(told)).await;
+                    asked.map(|_| webhook_sender.on_acknowledged())
+                }
+                Step::Post(events) => {
+                    match self.post(&events).await {
+                        // Short waits let settled events be acknowledged during the pause.
+                        Err(pause) => tokio::time::sleep(pause.min(Duration::from_secs(1))).await,
+                        Ok(Outcome::Refused(_)) if events.len() > 1 => webhook_sender.on_batch_refused(),
+                        Ok(outcome) => {
+                            failure = self.count(&outcome, &events, failure.as_deref());
+                            webhook_sender.on_posted(outcome, self.now());
+                        }
+                    }
+                    Ok(())
+                }
+                Step::Pause(pause) => {
+                    tokio::time::sleep(pause).await;
+                    Ok(())
+                }
+                Step::Rest => {
+                    if growth.changed().await.is_err() {
+                        return;
+                    }
+                    tell_growth(&mut webhook_sender, &mut growth, &mut asked);
+                    Ok(())
+                }
+            };
+            if done.is_err() {
+                webhook_sender.on_unavailable(self.now());
+            }
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.shared.node.platform().clock.monotonic()
+    }
+
+    async fn read(&self, webhook_sender: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
+        let events = self.hub.feed_events(self.partition, after, PAGE).await?;
+        let missed = events.first().map_or(0, |first| first.number.saturating_sub(after + 1));
+        if missed > 0 {
+            self.hub.metrics().events_missed.inc_by(missed);
+            let (hub, subscription) = (self.hub.name(), &self.subscription.name);
+            tracing::warn!(
+                code = codes::EVENTS_MISSED.id,
+                hub,
+                subscription,
+                missed,
+                "events were dropped before delivery"
+            );
+        }
+        webhook_sender.on_read(events);
+        Ok(())
+    }
+
+    async fn read_letters(&self, webhook_sender: &mut WebhookSender, after: u64) -> Result<(), Unavailable> {
+        let name = self.subscription.name.clone();
+        webhook_sender.on_letters(self.hub.feed_letters(self.partition, name, after, PAGE).await?);
+        Ok(())
+    }
+
+    async fn post(&self, events: &[LifecycleEvent]) -> Result<Outcome, Duration> {
+        let origin = self.origin();
+        let subscription = &self.subscription;
+        let (kind, body) = envelope::body((subscription.format, subscription.batch), &origin, events);
+        let mut id = events.first().map(|event| origin.id(event)).unwrap_or_default();
+        // Receivers deduplicate by id, and a retry may contain more events than the original post.
+        id.extend(events.iter().skip(1).map(|event| format!("-{}", event.number)).next_back());
+        self.receiver.post(id, (kind, body)).await
+    }
+
+    fn origin(&self) -> Origin {
+        self.hub.event_origin(self.partition, self.lineage)
+    }
+
+    /// Records the outcome and returns any failure reason. A reason equal to `before` is not logged again.
+    fn count(&self, outcome: &Outcome, events: &[LifecycleEvent], before: Option<&str>) -> Option<String> {
+        let (hub, subscription) = (self.hub.name(), &self.subscription.name);
+        let count = u64::try_from(events.len()).unwrap_or(u64::MAX);
+        let metrics = self.hub.metrics();
+        match outcome {
+            Outcome::Taken => {
+                metrics.events_delivered.inc_by(count);
+            }
+            Outcome::Refused(why) => {
+                metrics.events_refused.inc_by(count);
+                tracing::warn!(code = codes::EVENT_REFUSED.id, hub, subscription, %why, "webhook rejected an event; stored as a dead letter");
+            }
+            Outcome::Failed(why) => {
+                metrics.posts_failed.inc();
+                if before != Some(why) {
+                    tracing::warn!(code = codes::POST_FAILED.id, hub, subscription, %why, "webhook delivery failed; retrying");
+                }
+                return Some(why.clone());
+            }
+        }
+        None
+    }
+}
+
+/// `asked` is the count of dead-letter resend requests at the sender's last notification.
+fn tell_growth(webhook_sender: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
+    webhook_sender.on_grown(Growth::Events);
+    if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {
+        webhook_sender.on_grown(Growth::Letters);
+    }
+}

@@ -1,0 +1,79 @@
+//! The fault injection points of a node, and its access to the catalog's record of faults and drills.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use engine::catalog::drills::{DRILLS_SINCE, Drills};
+use partition::messages::{Query, QueryResult, Unavailable};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, oneshot};
+
+use super::Node;
+use super::hub::mismatch;
+
+/// One node's part in a fault.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FaultEffect {
+    /// Restart without a shutdown.
+    Crash,
+    /// Kill the local instance of this service.
+    KillService(String),
+    /// Have no session with these nodes.
+    Sever(Vec<u64>),
+    /// Fail the uploads of this hub, or all store access.
+    BlockArchive(Option<u32>),
+    /// Keep these replicas closed.
+    Pause { hub: u32, partitions: Vec<u32>, is_lost: bool },
+    /// Lead these partitions.
+    Lead { hub: u32, partitions: Vec<u32> },
+}
+
+#[derive(Debug)]
+pub struct ActiveFault {
+    pub fault: api::Fault,
+    pub effect: FaultEffect,
+    /// Dropping it ends the fault.
+    pub _keep: oneshot::Sender<()>,
+}
+
+/// Kept only in memory, so a restart ends all faults of a node.
+#[derive(Debug, Default)]
+pub struct InjectedFaults {
+    active: Mutex<BTreeMap<u64, ActiveFault>>,
+    pub crash: Notify,
+}
+
+impl InjectedFaults {
+    pub fn active(&self) -> MutexGuard<'_, BTreeMap<u64, ActiveFault>> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails while a fault blocks this hub's uploads, or for `None` all store access.
+    pub fn check_archive(&self, hub: Option<u32>) -> Result<(), archive::Error> {
+        let blocker = self
+            .active()
+            .values()
+            .find(|it| it.effect == FaultEffect::BlockArchive(hub))
+            .map(|it| it.fault.id);
+        blocker
+            .map_or(Ok(()), |id| Err(archive::Error::Unavailable(format!("blocked by injected fault {id}"))))
+    }
+}
+
+impl Node {
+    /// Returns when a fault asks the process to restart without a shutdown.
+    pub async fn crash_requested(&self) {
+        self.faults.crash.notified().await;
+    }
+
+    /// Recent faults and drills, with the report of one drill if its id is given.
+    pub async fn drills(&self, report_of: Option<u64>) -> Result<Drills, Unavailable> {
+        if !self.has_edition(DRILLS_SINCE).await? {
+            return Ok(Drills::default());
+        }
+        match self.ask_catalog(Query::Drills(report_of.unwrap_or(0))).await? {
+            QueryResult::Drills(drills) => Ok(drills),
+            _ => Err(mismatch()),
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Runs one background task per open hub and per locally led partition (`events`, `schedules`,
+//! `retention`).
+//!
+//! A single-node deployment also runs a task that opens and closes hubs if no request has done so.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::{Command, Reply};
+use engine::id::{HubId, PartitionId};
+use partition::maintenance::Signals;
+use peers::route::Route;
+use tokio::sync::{Mutex, watch};
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::{Hub, HubError, Node};
+
+/// The delay before a finished or failed task is restarted.
+const AGAIN: Duration = Duration::from_millis(250);
+
+/// Starts `task` whenever this node gains a partition's leadership, and drops it when leadership ends. Returns when the
+/// task completes.
+async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
+    loop {
+        route.until_here(true).await;
+        tokio::select! {
+            biased;
+            () = route.until_here(false) => {}
+            // Boxed, so that it uses no memory on followers.
+            () = Box::pin(task()) => return,
+        }
+    }
+}
+
+/// Runs [`while_led_here`] for each open partition that `task_of` has a task for, until all tasks complete.
+pub async fn for_each_leadership<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
+where
+    F: FnMut() -> T + Send + 'static,
+    T: Future<Output = ()> + Send + 'static,
+{
+    let mut partitions = JoinSet::new();
+    for partition in hub.partition_ids() {
+        if let (Some(task), Some(route)) = (task_of(partition), hub.route(partition)) {
+            partitions.spawn(while_led_here(route, task));
+        }
+    }
+    while partitions.join_next().await.is_some() {}
+}
+
+/// [`for_each_leadership`] for tasks with outside effects, which are dropped while their partition is frozen.
+pub async fn for_each_led_partition<F, T>(hub: &Hub, mut task_of: impl FnMut(PartitionId) -> Option<F>)
+where
+    F: FnMut() -> T + Send + 'static,
+    T: Future<Output = ()> + Send + 'static,
+{
+    let gated = |partition| {
+        let (task, signals) = (Arc::new(Mutex::new(task_of(partition)?)), hub.signals(partition)?);
+        Some(move || while_thawed(signals.clone(), Arc::clone(&task)))
+    };
+    for_each_leadership(hub, gated).await;
+}
+
+async fn while_thawed<T: Future<Output = ()>>(
+    mut signals: watch::Receiver<Signals>,
+    task: Arc<Mutex<impl FnMut() -> T>>,
+) {
+    while signals.wait_for(|it| !it.is_frozen).await.is_ok() {
+        let running = Box::pin((*task.lock().await)());
+        tokio::select! {
+            biased;
+            _frozen = signals.wait_for(|it| it.is_frozen) => {}
+            () = running => return,
+        }
+    }
+}
+
+/// Runs `task` for each open hub until `stop`. A task that ends, for example because no partition is open, restarts
+/// after a pause. Closing a hub aborts its task.
+pub async fn for_each_open_hub<T>(
+    node: &Node,
+    stop: impl Future<Output = ()>,
+    mut task: impl FnMut(Arc<Hub>) -> T,
+) where
+    T: Future<Output = ()> + Send + 'static,
+{
+    let mut hubs: BTreeMap<HubId, AbortHandle> = BTreeMap::new();
+    let mut tasks = JoinSet::new();
+    let mut changes = node.hub_changes();
+    let mut stop = std::pin::pin!(stop);
+    loop {
+        let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id(), hub)).collect();
+        hubs.retain(|id, task| {
+            let stays = open.contains_key(id) && !task.is_finished();
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        for hub in open.into_values() {
+            hubs.entry(hub.id()).or_insert_with(|| {
+                let task = task(hub);
+                tasks.spawn(async {
+                    task.await;
+                    tokio::time::sleep(AGAIN).await;
+                })
+            });
+        }
+        tokio::select! {
+            biased;
+            () = &mut stop => return,
+            _ended = tasks.join_next(), if !tasks.is_empty() => {}
+            _changed = changes.changed() => {}
+        }
+    }
+}
+
+/// On a single node, follows catalog changes that commit once a full disk has space again, long
+/// after their caller got an unknown outcome. Also opens hubs whose files did not fit. Runs until
+/// `stop`.
+pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let room = async || {
+        tokio::time::sleep(AGAIN).await;
+        while !node.disk_room.look() {
+            tokio::time::sleep(AGAIN).await;
+        }
+    };
+    let following = async {
+        let mut lacks_room = false;
+        loop {
+            tokio::select! {
+                biased;
+                () = node.hubs_in_doubt.notified() => {}
+                () = room(), if lacks_room => {}
+            }
+            lacks_room = loop {
+                match node.follow_hubs().await {
+                    Err(HubError::Unavailable(_)) => tokio::time::sleep(AGAIN).await,
+                    followed => break followed.is_err_and(|error| error.lacks_room()),
+                }
+            };
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop => {}
+        () = following => {}
+    }
+}
+
+impl Node {
+    /// Waits for hub syncs that have already read the catalog. They would undo a later opening or closing of a hub.
+    pub(super) async fn after_older_looks(&self) {
+        drop(self.looking_at_hubs.write().await);
+    }
+
+    /// Changes an existing hub, then waits for older hub syncs so that they cannot undo the caller's next step.
+    pub(super) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
+        let reply = self.change_catalog(name, command).await?;
+        self.after_older_looks().await;
+        Ok(reply)
+    }
+
+    /// Drops, closes and opens hubs to match the catalog. A hub that fails to open does not block the others.
+    pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
+        let _looking = self.looking_at_hubs.read().await;
+        let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
+        for removed in control::reconciler::removed_hubs(here, &known) {
+            self.drop_hub(removed).await;
+        }
+        let mut opened = Ok(());
+        for hub in &known {
+            match (hub.deleted, self.open_hub_of(hub.id)) {
+                (Some(_), Some(_)) => self.close_hub(hub.id).await,
+                (None, None) => opened = opened.and(self.open_hub(hub).await.map(drop)),
+                (Some(_), None) | (None, Some(_)) => {}
+            }
+        }
+        opened
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::id::{Epoch, PartitionId};
+    use partition::address::Address;
+    use partition::executor::LeadershipListener as _;
+    use partition::runner::handle::RunnerHandle;
+    use peers::gateway::Gateway;
+    use peers::route::Lead;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_partitions_task_begins_and_ends_with_its_leadership() {
+        let gateway = Gateway::alone("");
+        let key = (HubId(1), PartitionId(0));
+        let (begun, mut begins) = mpsc::channel::<Arc<()>>(4);
+        let task = move || {
+            let begun = begun.clone();
+            async move {
+                let here = Arc::new(());
+                begun.send(Arc::clone(&here)).await.expect("somebody listens");
+                std::future::pending::<()>().await;
+                drop(here);
+            }
+        };
+        let running = tokio::spawn(while_led_here(gateway.route(key), task));
+        let lead = Lead::new(key, Address::new(RunnerHandle::default(), 1), gateway);
+        for term in 1..3 {
+            assert!(begins.try_recv().is_err(), "it is not led here");
+            lead.begins(Epoch { term, ..Epoch::default() });
+            let here = begins.recv().await.expect("it begins");
+            lead.ended();
+            while Arc::strong_count(&here) > 1 {
+                tokio::task::yield_now().await;
+            }
+        }
+        running.abort();
+    }
+}

@@ -1,0 +1,342 @@
+//! Node startup and shutdown.
+//!
+//! A node owns a data directory, a WAL, a few runner threads, the catalog and the partitions of
+//! every task hub. [`hub`] serves clients and workers, [`hubs`] creates, opens and deletes hubs,
+//! [`opening`] opens a replica, [`budget`] guards disk space, `uploads` sends large payloads, and
+//! [`store_writer`] writes checkpoints. Listeners are in `ingress`.
+
+pub mod access;
+pub mod budget;
+pub mod cluster;
+mod collections;
+mod completions;
+pub mod credentials;
+pub mod doctor;
+pub mod events;
+pub mod evidence;
+pub mod faults;
+mod feeds;
+pub mod founding;
+pub mod hub;
+mod hub_names;
+mod hub_schedules;
+mod hub_tasks;
+mod hubs;
+pub mod layout;
+mod limits;
+mod linked_hubs;
+pub mod lists;
+mod locks;
+mod maintenance;
+mod member;
+mod opening;
+pub mod otlp;
+mod purges;
+pub mod queued;
+mod request_counts;
+pub mod retention;
+pub mod schedules;
+mod search;
+mod services;
+mod start;
+pub mod store_writer;
+mod survey;
+#[doc(hidden)]
+pub mod testing;
+mod threads;
+mod uploads;
+mod volatile;
+pub mod work_reports;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
+use std::thread::JoinHandle;
+
+use engine::id::{HubId, PartitionId};
+use partition::address::Delivery;
+use partition::budget::Budget;
+use partition::jobs::{SnapshotJob, StoreJob};
+use partition::log_writer::{self, SharedLog};
+use partition::mailbox::{Admission, Mailbox};
+use partition::registry::ReplicaRegistry;
+use partition::replica::backpressure::Backpressure;
+use partition::runner::handle::RunnerHandle;
+use peers::gateway::Gateway;
+use runtime::config::Config;
+use runtime::observe::metrics::Metrics;
+use runtime::observe::traces::Tracer;
+use runtime::transport::links::FrameHandler;
+use storage::{GroupKey, GroupLog};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
+
+use self::budget::DiskRoom;
+use self::cluster::node_lease::Leasing;
+use self::cluster::{PeerHandler, Place};
+pub use self::completions::SmallResult;
+pub use self::hub::Hub;
+pub use self::hub_tasks::follow_late_changes;
+pub use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
+pub use self::hubs::{FirstLease, HUB_DEFAULT, HubError};
+use self::layout::Layout;
+use self::member::Member;
+pub use self::opening::tables_file;
+pub use self::start::code_of_system;
+pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
+use self::volatile::VolatileStorage;
+use crate::queued::Queued;
+
+/// Maximum pending requests per hub, and for the catalog.
+const ADMITTED_MAX: usize = 65_536;
+
+/// A running node, with its storage, threads, catalog and open hubs.
+#[derive(Debug)]
+pub struct Node {
+    config: Config,
+    platform: Platform,
+    metrics: Arc<Metrics>,
+    tracer: Option<Arc<Tracer>>,
+    runners: Vec<RunnerHandle>,
+    log: SharedLog,
+    stores: Mailbox<StoreJob>,
+    copies: Mailbox<SnapshotJob>,
+    /// This node's identity and its connection to its peers.
+    place: Place,
+    registry: ReplicaRegistry,
+    peer_handler: Arc<PeerHandler>,
+    /// The last layout read from the catalog; empty on a standalone node.
+    known: watch::Sender<Arc<Layout>>,
+    /// The hosted services as last read from the catalog.
+    pub known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    slots: AtomicU64,
+    /// Memory budgets shared by all partitions: for cached rows, and for changes that await a checkpoint.
+    working_set: Budget,
+    changes: Budget,
+    unarchived: Budget,
+    backpressure: Backpressure,
+    disk_room: Arc<DiskRoom>,
+    volatile: Arc<VolatileStorage>,
+    /// The memory budget for payload uploads in flight.
+    uploads: uploads::UploadBudget,
+    queued: Arc<Queued>,
+    pub faults: faults::InjectedFaults,
+    /// The logs recovered from the WAL for groups that are not open yet.
+    recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
+    catalog: Member,
+    catalog_admission: Admission,
+    hubs: RwLock<BTreeMap<String, Arc<Hub>>>,
+    /// Hubs deleted at run time. They are closed to clients, but their partitions still run.
+    closed_hubs: Mutex<BTreeMap<HubId, Arc<Hub>>>,
+    /// Held while a hub is being created, opened or removed.
+    changing_hubs: tokio::sync::Mutex<()>,
+    /// Read-locked from before the catalog's hub list is read until the hubs have been synced to it.
+    looking_at_hubs: tokio::sync::RwLock<()>,
+    hold_cursor: tokio::sync::Mutex<cluster::HoldCursor>,
+    ready: watch::Sender<bool>,
+    /// Counts openings and closings of hubs.
+    hub_changes: watch::Sender<u64>,
+    outages: watch::Sender<cluster::outages::Outages>,
+    catalog_commands: watch::Sender<()>,
+    /// Notified when a catalog change has an unknown outcome.
+    hubs_in_doubt: tokio::sync::Notify,
+}
+
+impl Node {
+    /// Opens the data directory, brings up the catalog and every hub in it. Returns once all of
+    /// them lead, so that queries work.
+    ///
+    /// # Panics
+    /// On a single-threaded runtime, because some tasks block on the disk while others must keep running.
+    pub async fn start(
+        config: Config,
+        platform: Platform,
+        metrics: Arc<Metrics>,
+        place: Place,
+    ) -> Result<Arc<Self>, StartError> {
+        assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread, "a node needs threads");
+        let node = tokio::task::spawn_blocking(move || Self::open(config, platform, metrics, place))
+            .await
+            .map_err(|error| StartError::System {
+            what: "open the node",
+            error: std::io::Error::other(error),
+        })??;
+        let node = Arc::new(node);
+        // In a cluster the catalog may be elsewhere: hubs open when it is reachable
+        // (`cluster::reconciler`).
+        if !node.is_one_of_several() {
+            let layout = node.layout().await.map_err(StartError::Catalog)?;
+            node.gateway().agreed().hear(layout.cluster_settings.edition());
+            node.raise_edition(&layout).await;
+            node.open_hubs().await?;
+            node.ready.send_replace(true);
+        }
+        Ok(node)
+    }
+
+    /// Whether there may be other nodes.
+    pub fn is_one_of_several(&self) -> bool {
+        self.gateway().links().are_some()
+    }
+
+    /// The last layout read from the catalog; empty on a standalone node.
+    pub fn known(&self) -> watch::Receiver<Arc<Layout>> {
+        self.known.subscribe()
+    }
+
+    /// Whether queries work.
+    pub fn is_ready(&self) -> bool {
+        *self.ready.borrow()
+    }
+
+    /// Whether any request to a partition is pending.
+    pub fn busy(&self) -> bool {
+        self.open_hub_list().iter().any(|hub| hub.admission.inside() > 0)
+            || self.catalog_admission.inside() > 0
+    }
+
+    /// Changes whenever a hub is opened or closed.
+    pub fn hub_changes(&self) -> watch::Receiver<u64> {
+        self.hub_changes.subscribe()
+    }
+
+    /// The settings it runs with.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The node's disk, clock and source of randomness.
+    pub fn platform(&self) -> &Platform {
+        &self.platform
+    }
+
+    /// Routes calls to and from other nodes.
+    pub fn gateway(&self) -> &Arc<Gateway> {
+        &self.place.gateway
+    }
+
+    /// Writes that wait for a leader of their partition.
+    pub fn queued(&self) -> &Arc<Queued> {
+        &self.queued
+    }
+
+    /// The node's metrics.
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.metrics
+    }
+
+    /// Records spans, if tracing is on.
+    pub(crate) fn tracer(&self) -> Option<&Arc<Tracer>> {
+        self.tracer.as_ref()
+    }
+
+    /// Stops everything: nothing acknowledged is lost, and the next start has nothing to replay.
+    pub async fn stop(&self) -> Result<(), storage::Error> {
+        self.ready.send_replace(false);
+        let mut hubs: Vec<Arc<Hub>> = {
+            let mut open = self.hubs.write().unwrap_or_else(PoisonError::into_inner);
+            std::mem::take(&mut *open).into_values().collect()
+        };
+        hubs.extend(
+            std::mem::take(&mut *self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner))
+                .into_values(),
+        );
+        for member in hubs.iter().flat_map(|hub| &hub.partitions) {
+            member.release().await;
+        }
+        self.catalog.release().await;
+        self.place.gateway.close();
+        self.stores.send(StoreJob::Stop);
+        self.copies.send(SnapshotJob::Stop);
+        let (done, closed) = mpsc::sync_channel(1);
+        self.log.send(log_writer::Job::Close { done });
+        self.volatile.close();
+        self.runners.iter().for_each(|runner| runner.post(Delivery::Stop));
+        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let joined = tokio::task::spawn_blocking(move || {
+            for thread in threads {
+                thread.join().expect("a thread that panics ends the process");
+            }
+            closed.recv().unwrap_or(Ok(()))
+        });
+        joined.await.unwrap_or(Ok(()))
+    }
+
+    fn open(
+        config: Config,
+        platform: Platform,
+        metrics: Arc<Metrics>,
+        place: Place,
+    ) -> Result<Self, StartError> {
+        let directory = config.node.data_dir.clone();
+        let system = |what| move |error| StartError::System { what, error };
+        let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
+        // The log locks its directory: a second process stops here, before it touches anything else.
+        let (mut log, mut recovered) =
+            start::open_log(&platform, &directory, options, place.gateway.agreed())?;
+        start::close_to_others(&*platform.disk, &directory);
+        meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
+        let ended = take_replaced(&mut recovered);
+        let cache_bytes = config.storage.cache_bytes;
+        let uploads = uploads::UploadBudget::default();
+        let (registry, copies) = (ReplicaRegistry::default(), Mailbox::default());
+        let (me, links) = (place.gateway.me(), place.gateway.links().clone());
+        let kept = cluster::lineages::read(&*platform.disk, &directory);
+        let kept = kept.map_err(system("read the lineage file"))?;
+        let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), kept);
+        place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
+        let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
+        let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
+        let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
+        let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
+        let mut node = Self {
+            tracer: config.tracing.tracer(&platform.clock),
+            runners: Vec::new(),
+            log: SharedLog::default(),
+            stores: Mailbox::default(),
+            threads: Mutex::new(Vec::new()),
+            slots: AtomicU64::new(0),
+            working_set: Budget::new(cache_bytes - cache_bytes / opening::PAGES_PART),
+            changes: Budget::new(config.storage.checkpoint_bytes),
+            unarchived: Budget::new(config.backup.retained_bytes_max),
+            backpressure: Backpressure::default(),
+            disk_room: Arc::new(disk_room),
+            volatile: Arc::new(volatile.map_err(system("read the markers of volatile replicas"))?),
+            recovered: Mutex::new(recovered.groups),
+            catalog: Member::new(place.gateway.route((opening::CATALOG, PartitionId(0))), uploads.clone()),
+            uploads,
+            queued: Arc::new(queued),
+            faults: faults::InjectedFaults::default(),
+            catalog_admission: Admission::new(ADMITTED_MAX),
+            hubs: RwLock::default(),
+            closed_hubs: Mutex::default(),
+            changing_hubs: tokio::sync::Mutex::new(()),
+            looking_at_hubs: tokio::sync::RwLock::new(()),
+            hold_cursor: tokio::sync::Mutex::default(),
+            ready: watch::channel(false).0,
+            hub_changes: watch::channel(0).0,
+            outages: watch::Sender::default(),
+            catalog_commands: watch::Sender::default(),
+            hubs_in_doubt: tokio::sync::Notify::new(),
+            peer_handler: Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing)),
+            registry,
+            copies,
+            known: watch::Sender::new(Arc::default()),
+            known_services: watch::Sender::default(),
+            place,
+            config,
+            platform,
+            metrics,
+        };
+        node.gateway().set_replicas(Arc::clone(&node.peer_handler) as Arc<dyn FrameHandler>);
+        node.leave_closed(&recovered.quarantined);
+        node.mark_lost_replicas();
+        node.peer_handler.suspects.found(&recovered.remains);
+        node.start_threads(log).map_err(system("start a thread"))?;
+        node.note_destroyed(ended);
+        node.catalog = node.open_catalog()?;
+        node.gateway().serve_catalog(node.catalog.route.clone(), node.catalog_admission.clone());
+        Ok(node)
+    }
+}

@@ -1,0 +1,142 @@
+//! Reads and changes the maintenance state of partitions, and reads the catalog's backup state.
+
+use std::sync::Arc;
+
+use engine::catalog::HubView;
+use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
+use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
+use engine::id::{Lineage, PartitionId};
+use engine::partition::maintenance::{Cursors, Operation, ParkedId, ParkedMessage};
+use engine::partition::relations::Fact;
+use futures_util::future::{join_all, try_join_all};
+use partition::core::Partition;
+use partition::maintenance::{MaintenanceStatus, Signals};
+use partition::messages::{Query, QueryResult, Unavailable};
+use tokio::sync::watch;
+
+use super::hub::mismatch;
+use super::{Hub, HubError, Node};
+
+impl Hub {
+    /// The lineage that its partitions were created with.
+    pub fn lineage(&self) -> Lineage {
+        Origin::lineage_of(self.links.origin.as_ref())
+    }
+
+    /// A partition's freezes and archive progress, by a quorum read.
+    pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+        if self.gateway.agreed().edition() < BACKUP_SINCE {
+            return Ok(MaintenanceStatus::default());
+        }
+        match self.question(partition, Query::Maintenance).await? {
+            QueryResult::Maintenance(status) => Ok(*status),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// [`Self::maintenance`] of every partition, in order.
+    pub async fn maintenance_of_all(&self) -> Result<Vec<MaintenanceStatus>, Unavailable> {
+        try_join_all(self.partition_ids().map(|partition| self.maintenance(partition))).await
+    }
+
+    /// The cursors of a partition's message channels.
+    pub async fn cursors(&self, partition: PartitionId) -> Result<Vec<Cursors>, Unavailable> {
+        match self.question(partition, Query::Cursors).await? {
+            QueryResult::Cursors(cursors) => Ok(cursors),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// A page of a partition's parked messages; empty at the end.
+    pub async fn parked(
+        &self,
+        partition: PartitionId,
+        after: ParkedId,
+    ) -> Result<Vec<ParkedMessage>, Unavailable> {
+        match self.question(partition, Query::Parked(after)).await? {
+            QueryResult::Parked(messages) => Ok(messages),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// A partition's sides of its parent, child, lock and call relations, read page by page.
+    pub async fn relation_facts(&self, partition: PartitionId) -> Result<Vec<Fact>, Unavailable> {
+        let (mut facts, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
+        while let Some(cursor) = next {
+            let QueryResult::Relations(page) = self.question(partition, Query::Relations(cursor)).await?
+            else {
+                return Err(mismatch());
+            };
+            facts.extend(page.facts);
+            next = page.next;
+        }
+        Ok(facts)
+    }
+
+    /// Commits an operation in every partition. One that fails does not keep it from the others.
+    pub async fn maintain_all(&self, operation: &Operation) -> Result<(), Unavailable> {
+        let asked =
+            self.partition_ids().map(|partition| self.ask_partition(partition, operation.clone().into()));
+        join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))
+    }
+
+    /// The signals of this node's replica of a partition.
+    pub fn signals(&self, partition: PartitionId) -> Option<watch::Receiver<Signals>> {
+        self.links.signals.get(partition.0 as usize).map(watch::Sender::subscribe)
+    }
+
+    /// Runs `visit` on this node's replica of a partition, between two of its steps.
+    pub async fn visit<T: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        visit: impl FnOnce(&mut Partition) -> T + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        let address = self.member(partition)?.local().ok_or(Unavailable::NotLeading)?;
+        address.visit(visit).await.map_err(|_| Unavailable::NotLeading)
+    }
+}
+
+impl Node {
+    /// The cluster's default backup and its restores.
+    pub async fn backups(&self) -> Result<Backups, Unavailable> {
+        if !self.has_edition(BACKUP_SINCE).await? {
+            return Ok(Backups::default());
+        }
+        match self.ask_catalog(Query::Backups).await? {
+            QueryResult::Backups(backups) => Ok(*backups),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Running recoveries and the receipts of recent ones, oldest first.
+    pub async fn recoveries(&self) -> Result<Vec<RecoveryJob>, Unavailable> {
+        if !self.has_edition(RECOVERY_SINCE).await? {
+            return Ok(Vec::new());
+        }
+        match self.ask_catalog(Query::Recoveries).await? {
+            QueryResult::Recoveries(jobs) => Ok(jobs),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
+    pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
+        let _looking = self.looking_at_hubs.read().await;
+        match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
+            Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
+            Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
+            None => Err(Box::pin(self.missing_hub(name)).await),
+        }
+    }
+
+    /// Changes whenever this node has sent a command to the catalog.
+    pub fn catalog_commands(&self) -> watch::Receiver<()> {
+        self.catalog_commands.subscribe()
+    }
+
+    /// Makes every node open and close its hubs as the catalog now lists them.
+    pub fn refresh_hubs(&self) {
+        self.catalog_moved();
+        self.hubs_in_doubt.notify_one();
+    }
+}

@@ -1,0 +1,116 @@
+//! Exports recorded spans to an OpenTelemetry collector.
+//!
+//! One task sends one request at a time. While it waits or retries, new spans fill a bounded queue and are then dropped.
+
+mod client;
+mod encode;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use runtime::observe::codes;
+use runtime::observe::traces::{SpanData, Tracer};
+use tokio::time::{sleep, timeout};
+
+use self::client::{Collector, ExportError};
+use crate::Node;
+
+/// How long spans accumulate before an export.
+const BATCH_DELAY: Duration = Duration::from_millis(200);
+const BATCH_SPANS_MAX: usize = 1_024;
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// How long the last export may delay shutdown.
+const FLUSH_WAIT: Duration = Duration::from_secs(1);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Exports until `stop`. Returns at once if tracing is off.
+pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    let config = &node.config().tracing;
+    for variable in &config.ignored_variables {
+        tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, %variable, "ignoring an invalid or unsupported value");
+    }
+    let (Some(tracer), Some(collector)) = (node.tracer(), Collector::new(config)) else { return };
+    let mut exporter =
+        Exporter { node: &node, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
+    tokio::select! {
+        biased;
+        () = stop => {}
+        () = Box::pin(exporter.run()) => {}
+    }
+    let _timed_out = timeout(FLUSH_WAIT, Box::pin(exporter.flush())).await;
+}
+
+struct Exporter<'a> {
+    node: &'a Node,
+    tracer: &'a Tracer,
+    collector: Collector,
+    /// Taken from the queue, and not yet accepted by the collector.
+    pending: Vec<SpanData>,
+    /// Since the node started.
+    dropped: usize,
+    warned_at: Option<Duration>,
+}
+
+impl Exporter<'_> {
+    async fn run(&mut self) {
+        loop {
+            self.tracer.wait_for_spans().await;
+            sleep(BATCH_DELAY).await;
+            self.flush().await;
+        }
+    }
+
+    async fn flush(&mut self) {
+        let queue = self.tracer.take();
+        self.pending.extend(queue.spans);
+        if queue.dropped > 0 {
+            self.dropped += queue.dropped;
+            self.warn("the export queue was full");
+        }
+        while !self.pending.is_empty() {
+            let count = self.pending.len().min(BATCH_SPANS_MAX);
+            self.export(count).await;
+            self.pending.drain(..count);
+        }
+    }
+
+    /// Sends the first `count` pending spans until the collector accepts or rejects them.
+    async fn export(&mut self, count: usize) {
+        let seed = self.node.platform().entropy.next_u64();
+        let body = encode::request(self.resource(), &self.pending[..count], seed);
+        let mut delay = BATCH_DELAY;
+        loop {
+            let sent = self.collector.send(&body).await;
+            match sent {
+                Ok(()) => return,
+                Err(ExportError::Rejected(why)) => {
+                    self.dropped += count;
+                    return self.warn(&why);
+                }
+                Err(ExportError::Retryable(why)) => self.warn(&why),
+            }
+            delay = (delay * 2).min(RETRY_DELAY_MAX);
+            sleep(delay).await;
+        }
+    }
+
+    fn resource(&self) -> Resource {
+        let (known, id) = (self.node.known(), self.node.gateway().me());
+        let name = known.borrow().node(id).map_or_else(|| format!("node-{id}"), |it| it.name.clone());
+        encode::resource(self.node.config(), &name)
+    }
+
+    fn warn(&mut self, why: &str) {
+        let now = self.node.platform().clock.monotonic();
+        if self.warned_at.is_none_or(|at| now >= at + WARN_INTERVAL) {
+            self.warned_at = Some(now);
+            tracing::warn!(
+                code = codes::TRACES_NOT_EXPORTED.id,
+                why,
+                dropped = self.dropped,
+                "cannot export spans"
+            );
+        }
+    }
+}

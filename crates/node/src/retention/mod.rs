@@ -1,0 +1,178 @@
+//! Purges finished instances that are older than their hub's retention period (`hubs.retention`).
+//!
+//! One task per locally led partition scans finished instances, oldest first, and reads only those that are
+//! due. The local clock only selects candidates. The partition rechecks their age by log time, so a clock
+//! jump or a rerun instance cannot cause an early purge.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::event::HistoryEvent;
+use engine::id::{InstanceId, PartitionId};
+use engine::partition::command::{Command, Purge, PurgeFilter};
+use engine::partition::effect::Reply;
+use engine::time::Timestamp;
+use futures_util::future::join_all;
+use partition::PURGE_FILTER_SINCE;
+use partition::clock::timestamp;
+use partition::messages::Unavailable;
+use prost::Message as _;
+use runtime::observe::codes;
+
+use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
+
+/// The first cluster version that can list an instance's children.
+const CHILDREN_SINCE: u32 = 4;
+/// The batch size for purging instances and reading children.
+const PAGE: usize = 64;
+/// Minimum delay between pages, so that years of overdue instances do not starve other work.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The time between scans of a partition.
+const REST: Duration = Duration::from_secs(10 * 60);
+
+/// Purges until `stop`.
+pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+    for_each_open_hub(&node, stop, |hub| purge_hub(Arc::clone(&node), hub)).await;
+}
+
+async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {
+    // Never return, or the task would be restarted.
+    let Some(keep) = node.config().hubs.retention.of(hub.name()) else { return std::future::pending().await };
+    for_each_led_partition(&hub, |partition| {
+        let purger = Purger { node: Arc::clone(&node), hub: Arc::clone(&hub), partition, keep };
+        Some(move || purger.clone().go())
+    })
+    .await;
+}
+
+#[derive(Debug, Clone)]
+struct Purger {
+    node: Arc<Node>,
+    hub: Arc<Hub>,
+    partition: PartitionId,
+    keep: Duration,
+}
+
+impl Purger {
+    async fn go(self) {
+        loop {
+            if let Err(why) = self.look().await {
+                let (hub, partition) = (self.hub.name(), self.partition.0);
+                tracing::debug!(hub, partition, %why, "retention purge postponed");
+            }
+            tokio::time::sleep(REST).await;
+        }
+    }
+
+    /// Whether the hub may fall under `*` only because of a misspelled rule. Fixing it would not undo a purge.
+    async fn may_not_be_meant(&self) -> Result<bool, Unavailable> {
+        let (retention, hub) = (&self.node.config().hubs.retention, self.hub.name());
+        // Skip the catalog query if no rule would matter even as a misspelling.
+        if retention.slip(hub, |_| false).is_none() {
+            return Ok(false);
+        }
+        let hubs = self.node.hubs().await?;
+        let Some(named) = retention.slip(hub, |name| hubs.iter().any(|it| it.name == name)) else {
+            return Ok(false);
+        };
+        let (code, partition) = (codes::SETTING_NAMES_NO_HUB.id, self.partition.0);
+        tracing::warn!(
+            code,
+            hub,
+            partition,
+            named,
+            "the `*` retention rule is suspended while `hubs.retention` names a task hub that does not exist"
+        );
+        Ok(true)
+    }
+
+    /// Purges the instances that are due.
+    async fn look(&self) -> Result<(), Unavailable> {
+        // An older node would ignore the age filter, and an unconfirmed clock may have been wrong since startup.
+        if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
+            return Ok(());
+        }
+        if self.may_not_be_meant().await? {
+            return Ok(());
+        }
+        let due = timestamp(self.node.clock().wall()).minus(self.keep);
+        let mut after = None;
+        loop {
+            let pause = tokio::time::sleep(PAUSE);
+            let page = self.hub.finished(self.partition, Timestamp::ZERO..due, after, PAGE).await?;
+            let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
+            let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
+            if page.len() < PAGE || goes_on.contains(&false) {
+                return Ok(());
+            }
+            after = page.last().map(|last| (last.at, last.instance.clone()));
+            pause.await;
+        }
+    }
+
+    /// Returns `false` if the partition kept the instance, and so will probably keep newer ones too.
+    async fn purge(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
+        // An unreachable parent blocks only its own children.
+        if self.is_needed(instance, due).await.unwrap_or(true) {
+            return Ok(true);
+        }
+        let only = PurgeFilter { ended_for_seconds: self.keep.as_secs(), ..PurgeFilter::default() };
+        // Not recursive: a child may have ended later than its parent.
+        let purge = Purge { instance: instance.as_str().to_owned(), only: Some(only), ..Purge::default() };
+        let is_gone = self.hub.ask_now(instance, Command::Purge(purge)).await? == Reply::Purged { count: 1 };
+        if is_gone {
+            self.hub.metrics().expired.inc();
+        }
+        Ok(is_gone)
+    }
+
+    /// Whether a child is still needed by a rewind of its parent, which would rerun a purged child from the start, or
+    /// by a recursive termination that must pass through it.
+    ///
+    /// A parent that continues as new never rewinds the children of earlier histories. A different execution id is no
+    /// proof of that: a rewind also starts a new execution, and its message to the child may still be in flight.
+    async fn is_needed(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
+        let Some(child) = self.hub.instance(instance, false).await? else { return Ok(false) };
+        let Some(step) = child.parent else { return Ok(false) };
+        let Some(ended) = child.completed else { return Ok(true) };
+        let Ok(parent) = InstanceId::parse(&step.instance) else { return Ok(false) };
+        let Some(history) = self.hub.history(&parent, 0, 1).await? else { return Ok(false) };
+        // A rewind keeps the first event.
+        let Some(first) = history.events.into_iter().next() else {
+            // The parent has continued as new, and has had no turn since.
+            return Ok(!self.is_due_below(instance, due).await?);
+        };
+        let begun = HistoryEvent::decode(first.event).ok().and_then(|event| event.timestamp);
+        // The times come from two logs, whose skew is always less than the retention period.
+        let is_earlier = begun.is_some_and(|begun| ended.plus(self.keep) < Timestamp::from(begun));
+        Ok(history.execution == step.execution || !is_earlier || !self.is_due_below(instance, due).await?)
+    }
+
+    /// Whether all descendants finished before `due`. A more recent one may still be rewound or have child
+    /// starts in flight.
+    async fn is_due_below(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
+        if self.node.gateway().agreed().edition() < CHILDREN_SINCE {
+            return Ok(false);
+        }
+        let mut unread = vec![(instance.clone(), None)];
+        while let Some((parent, after)) = unread.pop() {
+            let page = self.hub.children(&parent, after, PAGE).await?;
+            if let Some(last) = page.get(PAGE - 1) {
+                unread.push((parent, Some(last.step.clone())));
+            }
+            for child in page {
+                let Ok(id) = InstanceId::parse(&child.instance) else { continue };
+                // For a missing child, either its start or the notice of its removal is in flight.
+                let found = self.hub.instance(&id, false).await?.filter(|it| it.parent == Some(child.step));
+                if found.and_then(|it| it.completed).is_none_or(|ended| ended >= due) {
+                    return Ok(false);
+                }
+                unread.push((id, None));
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,109 @@
+//! Validates changes to a hub's limits, and converts limits to their API form.
+
+use std::time::Duration;
+
+use engine::catalog::{ActivityLimit, HubView, IdReuse, LIMITED_ACTIVITIES_MAX, Rate, SetLimits};
+use engine::limits::NAME_BYTES_MAX;
+use partition::dispatch::parse_item_bytes;
+use runtime::config::Value;
+
+use super::AdminError;
+use super::convert::parse_span;
+
+/// Upper bound of a concurrency limit, and of the starts per period.
+const COUNT_MAX: u32 = 1_000_000;
+const TIMEOUT_MAX: Duration = Duration::from_secs(7 * 86_400);
+/// Periods of a rate, in seconds.
+const PERIODS: [(&str, u32); 4] = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
+
+fn invalid<T>(detail: impl Into<String>) -> Result<T, AdminError> {
+    Err(AdminError::InvalidRequest(detail.into()))
+}
+
+/// The catalog command for a change.
+pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimits, AdminError> {
+    let limit = ActivityLimit {
+        name: String::new(),
+        max_concurrent: change.max_concurrent,
+        rate: change.rate.as_deref().map(parse_rate).transpose()?,
+        timeout_ms: change.timeout.as_deref().map(parse_timeout).transpose()?,
+    };
+    if limit.max_concurrent.is_some_and(|count| !(1..=COUNT_MAX).contains(&count)) {
+        return invalid(format!("max_concurrent must be 1 to {COUNT_MAX}; use clear to remove a limit"));
+    }
+    let activity = match &change.activity {
+        None if limit == ActivityLimit::default() => None,
+        None => return invalid("max_concurrent, rate and timeout require an activity"),
+        Some(name) if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) => {
+            return invalid(format!(
+                "activity must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+            ));
+        }
+        Some(name) => Some(ActivityLimit { name: name.clone(), ..limit }),
+    };
+    let size =
+        change.max_work_item.as_deref().map(|text| parse_item_bytes("max_work_item", text).or_else(invalid));
+    let id_reuse = change.id_reuse_policy.map(|policy| match policy {
+        api::IdReusePolicy::Inherit => IdReuse::Inherit,
+        api::IdReusePolicy::Reject => IdReuse::Reject,
+        api::IdReusePolicy::ReplaceFinished => IdReuse::ReplaceFinished,
+    });
+    let command = SetLimits {
+        hub: hub.name.clone(),
+        activity,
+        item_bytes_max: size.transpose()?,
+        clear: change.clear,
+        id_reuse: id_reuse.map(i32::from),
+    };
+    match hub.limits.after(&command) {
+        Some(_) => Ok(command),
+        None => invalid(format!(
+            "a task hub can limit {LIMITED_ACTIVITIES_MAX} activities; clear another one first"
+        )),
+    }
+}
+
+fn parse_rate(text: &str) -> Result<Rate, AdminError> {
+    let (starts, period) = text.split_once('/').unwrap_or((text, "s"));
+    let period = runtime::values::duration::parse(&format!("1 {period}")).ok();
+    let period =
+        PERIODS.into_iter().find(|(_, seconds)| Some(Duration::from_secs((*seconds).into())) == period);
+    match (starts.trim().parse(), period) {
+        (Ok(starts @ 1..=COUNT_MAX), Some((_, seconds))) => Ok(Rate { starts, seconds }),
+        _ => invalid(format!(
+            "rate: {text:?} is not a whole number from 1 to {COUNT_MAX} per s, m, h or d, such as 10/s or 30/m"
+        )),
+    }
+}
+
+fn parse_timeout(text: &str) -> Result<u64, AdminError> {
+    match u64::try_from(parse_span("timeout", text, TIMEOUT_MAX)?.as_millis()) {
+        Ok(millis @ 1..) => Ok(millis),
+        _ => invalid("timeout must be above zero; use clear to remove a limit"),
+    }
+}
+
+/// A hub's limits, written as a change accepts them.
+pub fn describe(hub: &HubView) -> api::HubLimits {
+    let rate = |Rate { starts, seconds }| match PERIODS.into_iter().find(|(_, period)| *period == seconds) {
+        Some((name, _)) => format!("{starts}/{name}"),
+        None => format!("{starts}/{seconds}s"),
+    };
+    let activities = hub.limits.activities.iter().map(|limit| api::ActivityLimit {
+        name: limit.name.clone(),
+        max_concurrent: limit.max_concurrent,
+        rate: limit.rate.map(rate),
+        timeout: limit.timeout_ms.map(|millis| Value::Duration(Duration::from_millis(millis)).to_string()),
+    });
+    api::HubLimits {
+        schema: api::SCHEMA,
+        hub: hub.name.clone(),
+        activities: activities.collect(),
+        id_reuse_policy: match hub.limits.id_reuse() {
+            IdReuse::Inherit => api::IdReusePolicy::Inherit,
+            IdReuse::Reject => api::IdReusePolicy::Reject,
+            IdReuse::ReplaceFinished => api::IdReusePolicy::ReplaceFinished,
+        },
+        max_work_item: hub.limits.item_bytes_max.map(|bytes| Value::Bytes(bytes.into()).to_string()),
+    }
+}

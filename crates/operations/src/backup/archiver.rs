@@ -1,0 +1,191 @@
+//! Uploads the log and the snapshots of each partition that this node leads.
+//!
+//! This is the runtime's part: tasks, timers and metrics. The [`Uploader`] decides what to write.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::objects::LogEntry;
+use archive::writer::{self, Snapshot};
+use archive::{Archive, Error};
+use engine::catalog::backup::BackupConfig;
+use engine::id::PartitionId;
+use engine::partition::effect::Reply;
+use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
+use engine::time::Timestamp;
+use node::{Hub, for_each_leadership};
+use partition::core::Partition;
+use partition::maintenance::{MaintenanceStatus, Signals};
+use partition::messages::Unavailable;
+use runtime::observe::codes::{self, Code};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::events::FeedReporter;
+use super::uploader::{Host, Uploader};
+use super::{BackupError, BackupService, off_runtime};
+
+/// The longest upload interval of a linked hub, which bounds its standby's lag.
+const LINKED_INTERVAL: Duration = Duration::from_secs(1);
+const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
+
+pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
+    let task_of = |partition| {
+        let (signals, leader) = (
+            hub.signals(partition)?,
+            Leader { service: Arc::clone(&service), hub: Arc::clone(&hub), partition },
+        );
+        Some(move || leader.clone().run(signals.clone()))
+    };
+    for_each_leadership(&hub, task_of).await;
+}
+
+/// A partition that this node leads.
+#[derive(Clone)]
+struct Leader {
+    service: Arc<BackupService>,
+    hub: Arc<Hub>,
+    partition: PartitionId,
+}
+
+impl Leader {
+    /// Runs one archiver for each backup configuration.
+    async fn run(self, mut signals: watch::Receiver<Signals>) {
+        while let Ok(Some(generation)) = signals.wait_for(|it| it.backup.is_some()).await.map(|it| it.backup)
+        {
+            let archiving = Box::pin(self.upload(generation, signals.clone()));
+            tokio::select! {
+                biased;
+                _changed = signals.wait_for(|it| it.backup != Some(generation)) => {}
+                () = archiving => {}
+                () = Box::pin(self.report_regularly()) => {}
+            }
+        }
+    }
+
+    async fn local_status(&self) -> Result<MaintenanceStatus, Unavailable> {
+        self.hub.visit(self.partition, Partition::maintenance_status).await
+    }
+
+    /// Updates metrics and health independently of uploads, which may hang.
+    async fn report_regularly(&self) {
+        let (node, hub, partition) = (&self.service.node, self.hub.name(), self.partition.0);
+        let (config, reporter) = (&node.config().backup, node.metrics().backups.reporter(hub));
+        let mut feed = FeedReporter::of_archiver(self.partition);
+        loop {
+            if let Ok(status) = self.local_status().await {
+                let problem = problem(&status, self.service.now(), config.rpo_warning);
+                if reporter.report(status.exposed_since(), problem.clone()) {
+                    match &problem {
+                        Some((code, cause)) => {
+                            tracing::warn!(code = code.id, hub, partition, cause, "{}", code.title)
+                        }
+                        None => tracing::info!(hub, partition, "backup has caught up"),
+                    }
+                }
+                feed.report(node, &self.hub, problem).await;
+            }
+            tokio::time::sleep(config.interval.min(Duration::from_secs(1))).await;
+        }
+    }
+
+    async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
+        let mut interval = self.service.node.config().backup.interval;
+        if self.local_status().await.is_ok_and(|status| status.state.config.link.is_some()) {
+            interval = interval.min(LINKED_INTERVAL);
+        }
+        let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
+        // At most one. It runs beside the log upload, so that a long snapshot does not raise the RPO.
+        let mut snapshots = JoinSet::new();
+        let mut ticks = tokio::time::interval(interval);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                Some(ended) = snapshots.join_next() => uploader.finished = ended.ok(),
+                _ = ticks.tick() => {}
+                Ok(()) = signals.changed() => {}
+            }
+            if let Some((archive, index)) = Box::pin(uploader.round()).await
+                && snapshots.is_empty()
+            {
+                snapshots.spawn(self.clone().snapshot(archive, index));
+            }
+        }
+    }
+
+    async fn snapshot(self, archive: Archive, index: u64) -> Result<Snapshot, BackupError> {
+        let (_permit, partition) = (self.service.snapshots.acquire().await, self.partition);
+        loop {
+            if let Some(rows) = self
+                .hub
+                .visit(partition, move |it| it.checkpointed_rows(index))
+                .await?
+                .map_err(Error::from)?
+            {
+                return Ok(off_runtime(async move || {
+                    writer::snapshot(&archive, partition.0, rows, writer::PAGE_BYTES).await
+                })
+                .await?);
+            }
+            tokio::time::sleep(CHECKPOINT_POLL).await;
+        }
+    }
+}
+
+/// The most serious thing that is wrong with a partition's backup.
+pub(super) fn problem(
+    status: &MaintenanceStatus,
+    now: Timestamp,
+    rpo_warning: Duration,
+) -> Option<(&'static Code, String)> {
+    let progress = &status.state.progress;
+    let late =
+        status.exposed_since().filter(|since| now.since(*since) > rpo_warning || status.has_open_gap());
+    let late = late.map(|since| format!("writes since {} are not restorable yet", archive::show_time(since)));
+    // A linked hub steps down without an operator.
+    if status.state.config.link.is_none()
+        && status.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED)
+    {
+        return Some((&codes::HUB_SUPERSEDED, "a restored cluster has claimed its archive".to_owned()));
+    }
+    let cause = Some(progress.error.clone()).filter(|error| !error.is_empty()).or(late)?;
+    let code = match (progress.is_forked, status.has_open_gap()) {
+        (true, _) => &codes::BACKUP_FORKED,
+        (false, true) => &codes::BACKUP_GAP,
+        (false, false) => &codes::BACKUP_LAGGING,
+    };
+    Some((code, cause))
+}
+
+impl Host for Leader {
+    fn now(&self) -> Timestamp {
+        self.service.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.service.node.platform().clock.monotonic()
+    }
+
+    fn archive(&self, config: &BackupConfig) -> Result<Archive, BackupError> {
+        self.service.node.faults.check_archive(Some(self.hub.id().0))?;
+        let (bucket, id) = (self.service.bucket(&config.url)?, config.archive.clone());
+        Ok(Archive { bucket, id, lineage: self.hub.lineage().0, partitions: self.hub.partitions() })
+    }
+
+    async fn retained(&self, bytes_max: usize) -> Result<(MaintenanceStatus, Vec<LogEntry>), Unavailable> {
+        self.hub.visit(self.partition, move |it| (it.maintenance_status(), it.unarchived(bytes_max))).await
+    }
+
+    async fn read(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+        self.hub.maintenance(partition).await
+    }
+
+    async fn propose(&self, operation: Operation) -> Result<Reply, Unavailable> {
+        self.hub.ask_partition(self.partition, operation.into()).await
+    }
+
+    fn count(&self, bytes: u64, gaps: u64) {
+        self.service.node.metrics().backups.count(self.hub.name(), bytes, gaps);
+    }
+}

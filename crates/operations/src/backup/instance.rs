@@ -1,0 +1,232 @@
+//! Restores one instance or entity: stages its partition, exports it, and imports it into the running hub.
+//!
+//! Large values are copied first, one at a time. They expire unless the import, a single entry, refers to them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::show_time;
+use archive::stage::{Meter, Source, StagedTable};
+use bytes::Bytes;
+use engine::id::{EntityId, InstanceId};
+use engine::limits::REWIND_BYTES_MAX;
+use engine::partition::command::Command;
+use engine::partition::effect::{Refusal, Reply};
+use engine::partition::import::{self, Exported, ImportInstance, NotExportable};
+use engine::partition::{StatusName, view};
+use engine::payload::{self, Reference};
+use engine::time::Timestamp;
+use node::access::audit_event;
+use node::{Hub, Node};
+use partition::payloads::{Apart, part_of};
+use prost::Message as _;
+
+use super::{BackupError, BackupService, RestorePoint, Selector};
+
+/// How long copied values wait for the import.
+const VALUES_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+
+/// An authorized request to restore an instance or entity.
+#[derive(Debug)]
+pub struct InstanceRequest {
+    /// The id; for an entity, [`EntityId::as_instance`].
+    pub id: InstanceId,
+    /// The backup, and the hub that receives the import.
+    pub selector: Selector,
+    /// The options. Its id and source are already parsed into the fields above.
+    pub options: api::InstanceRestoreRequest,
+    /// The caller.
+    pub by: String,
+}
+
+impl InstanceRequest {
+    fn refused(&self, why: &str) -> BackupError {
+        BackupError::Refused(format!("cannot restore {:?}: {why}", self.id.as_str()))
+    }
+
+    fn conflict(&self, refusal: Refusal) -> BackupError {
+        self.refused(if refusal == Refusal::UsedEntities {
+            "an orchestration holds its lock; try again once the lock is released"
+        } else if refusal != Refusal::InstanceExists {
+            "its large values expired before the import; try again"
+        } else if EntityId::is_meant(self.id.as_str()) {
+            "the entity has a state; pass --replace to overwrite it"
+        } else {
+            "an instance with this id exists; to replace it, purge it and restore with --at"
+        })
+    }
+
+    fn not_exportable(&self, why: NotExportable, at: &str) -> BackupError {
+        let other_ways =
+            "choose another time with --at, or restore a copy of the hub with `outlast hub restore --as`";
+        let cause = match why {
+            NotExportable::NotFound => {
+                return self.refused(&format!(
+                    "it did not exist at {at}; check the id, or choose another time with --at"
+                ));
+            }
+            NotExportable::OpenChildren => "it was waiting for sub-orchestrations",
+            NotExportable::UsesEntities => "it had open entity calls or locks",
+            NotExportable::Terminating => "it was being terminated",
+            NotExportable::TooLarge => &format!("its history exceeded {} MiB", REWIND_BYTES_MAX >> 20),
+        };
+        self.refused(&format!("{cause} at {at}; {other_ways}"))
+    }
+
+    /// Saves staging a partition in vain. The import checks again.
+    async fn check_id_is_free(&self, hub: &Hub) -> Result<(), BackupError> {
+        let is_taken = match EntityId::parse(self.id.as_str()) {
+            Ok(_) if self.options.replace => false,
+            Ok(entity) => hub.entity(&entity, true).await?.is_some_and(|found| found.state.is_some()),
+            Err(_) => hub.instance(&self.id, false).await?.is_some(),
+        };
+        if is_taken { Err(self.conflict(Refusal::InstanceExists)) } else { Ok(()) }
+    }
+
+    async fn import(
+        &self,
+        node: &Node,
+        hub: &Hub,
+        table: &mut StagedTable,
+        point: &RestorePoint,
+    ) -> Result<api::InstanceRestore, BackupError> {
+        let (id, at) = (self.id.as_str(), show_time(point.cut.at));
+        let mut exported =
+            table.view(|rows| import::export(rows, id))?.map_err(|why| self.not_exportable(why, &at))?;
+        if let Exported::Instance(instance) = &mut exported {
+            if let Some(parent) = instance.parent.as_ref().and_then(|it| InstanceId::parse(&it.instance).ok())
+                && hub.instance(&parent, false).await?.is_some_and(|found| found.completed.is_none())
+            {
+                return Err(self.refused(&format!(
+                    "its parent {:?} has not ended; wait for the parent, or terminate it",
+                    parent.as_str()
+                )));
+            }
+            // Otherwise retention could purge it again at once.
+            instance.ended_at.take_if(|_| node.config().hubs.retention.of(hub.name()).is_some());
+        }
+        let summary = summarize(&exported);
+        let command = ImportInstance {
+            instance: id.to_owned(),
+            request: None,
+            reason: format!("restored to {at}"),
+            replace: self.options.replace,
+            exported: Some(exported),
+        };
+        let (encoded, archive) = (command.encode_to_vec(), point.archive.id.clone());
+        if !self.options.dry_run {
+            let detail = format!("{id:?} to {at} from archive {archive}, replace: {}", command.replace);
+            node.record_audit_event(&self.by, audit_event("restore-instance", hub.name(), &detail)).await?;
+            for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
+                self.copy_value(hub, table, reference).await?;
+            }
+            self.submit(hub, Command::ImportInstance(command)).await?;
+        }
+        let bytes = payload::whole_bytes(&encoded);
+        Ok(api::InstanceRestore {
+            id: id.to_owned(),
+            restored: !self.options.dry_run,
+            at,
+            archive,
+            bytes,
+            ..summary
+        })
+    }
+
+    async fn copy_value(
+        &self,
+        hub: &Hub,
+        table: &mut StagedTable,
+        reference: Reference,
+    ) -> Result<(), BackupError> {
+        let (apart, mut offset) = (Apart { keep: VALUES_KEPT_FOR, ..Apart::default() }, 0);
+        for part in staged_value(table, reference)? {
+            let command = part_of(reference, offset, part, apart);
+            offset += command.part.len();
+            self.submit(hub, command.into()).await?;
+        }
+        Ok(())
+    }
+
+    async fn submit(&self, hub: &Hub, command: Command) -> Result<(), BackupError> {
+        if let Reply::Refused(refusal) = hub.ask_now(&self.id, command).await? {
+            Err(self.conflict(refusal))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The parts of a large value in a staged table.
+pub(super) fn staged_value(
+    table: &mut StagedTable,
+    reference: Reference,
+) -> Result<Vec<Bytes>, archive::Error> {
+    let missing = || archive::Error::Inconsistent(format!("a value of {} bytes is missing", reference.bytes));
+    table.view(|rows| view::payload(rows, reference))?.ok_or_else(missing)
+}
+
+fn summarize(exported: &Exported) -> api::InstanceRestore {
+    let Exported::Instance(instance) = exported else { return api::InstanceRestore::default() };
+    api::InstanceRestore {
+        status: StatusName::from_wire(instance.status).map(|status| match status {
+            StatusName::Completed => api::Status::Completed,
+            StatusName::Failed => api::Status::Failed,
+            StatusName::Terminated => api::Status::Terminated,
+            StatusName::Pending | StatusName::Running | StatusName::Suspended => api::Status::Suspended,
+        }),
+        events: instance.history.len(),
+        open_activities: instance.activities.len(),
+        open_timers: instance.timers.len(),
+        children: instance.children.iter().map(|child| child.instance.clone()).collect(),
+        ..api::InstanceRestore::default()
+    }
+}
+
+impl BackupService {
+    /// Restores an instance or entity, or for a dry run only checks and describes that.
+    pub async fn restore_instance(
+        &self,
+        request: InstanceRequest,
+        meter: Arc<Meter>,
+    ) -> Result<api::InstanceRestore, BackupError> {
+        self.require_edition().await?;
+        let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
+        request.check_id_is_free(&hub).await?;
+        let point = match request.options.source.at {
+            Some(_) => self.restore_point(&request.selector).await?,
+            None => self.point_before_purge(&hub, &request).await?,
+        };
+        let (archive, scratch, node) = (point.archive.clone(), self.scratch(), Arc::clone(&self.node));
+        let work = async move || {
+            let partition = request.id.partition(point.archive.partitions).0;
+            let source =
+                Source::open(&point.archive, partition, point.cut.points[partition as usize], &meter).await?;
+            let mut table = source.stage(&scratch.disk, &scratch.path).await?;
+            request.import(&node, &hub, &mut table, &point).await
+        };
+        self.staging(&archive, work).await
+    }
+
+    async fn point_before_purge(
+        &self,
+        hub: &Hub,
+        request: &InstanceRequest,
+    ) -> Result<RestorePoint, BackupError> {
+        let Some(purge) = hub.purges(Some(&request.id), 1).await?.pop() else {
+            return Err(
+                request.refused("no purge of this id is recorded; pass --at with a time at which it existed")
+            );
+        };
+        let at = Timestamp::from(purge.at).minus(Duration::from_nanos(1));
+        let mut point = self.restore_point(&Selector { at: Some(at), ..request.selector.clone() }).await?;
+        // A cut can retreat, and entries can share a time. Either could omit the instance's last turn.
+        let lineages = point.archive.lineage..=point.archive.lineage.max(point.descriptor.recovered_lineage);
+        if lineages.contains(&purge.lineage) && request.selector.archive.is_none() {
+            let position = &mut point.cut.points[request.id.partition(point.archive.partitions).0 as usize];
+            position.index = position.index.max(purge.index.saturating_sub(1));
+        }
+        Ok(point)
+    }
+}

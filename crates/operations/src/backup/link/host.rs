@@ -1,0 +1,242 @@
+//! Executes a link controller's steps in this cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::Error;
+use archive::link::{
+    Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
+};
+use archive::objects::Claim;
+use engine::catalog::backup::{LinkStep, Origin, Promotion};
+use engine::catalog::{CreateHub, HubView, NodeState};
+use engine::partition::feed::Lifecycle;
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
+use engine::time::Timestamp;
+use node::layout::VotersOf;
+use node::{Hub, HubError};
+use partition::messages::Unavailable;
+use runtime::observe::codes;
+
+use super::stager::{Task, best_cut};
+use super::{CLAIMANT, Link, loss, monitor, observed, refused};
+use crate::backup::manage::archive_barrier;
+use crate::backup::{BackupError, BackupService};
+
+const VOTERS_WAIT: Duration = Duration::from_secs(3);
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        Self::Host(error.record())
+    }
+}
+
+impl From<Failure> for BackupError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Store(error) => error.into(),
+            Failure::Host(text) => Self::recorded(&text).unwrap_or_else(|| refused(text)),
+        }
+    }
+}
+
+pub(super) struct NodeHost<'a> {
+    pub(super) service: &'a BackupService,
+    pub(super) link: &'a Link,
+}
+
+impl NodeHost<'_> {
+    /// The hub that this round began with.
+    async fn hub(&self) -> Result<(HubView, Arc<Hub>), BackupError> {
+        let (view, hub) = Box::pin(self.service.node.current_hub(&self.link.row.hub)).await?;
+        if self.link.view.as_ref().is_none_or(|began| began.id != view.id) {
+            return Err(HubError::NotFound(view.name).into());
+        }
+        Ok((view, hub))
+    }
+
+    async fn step(&self, step: LinkStep) -> Result<(), Failure> {
+        Ok(self.service.step_link(&self.link.row, step).await?)
+    }
+
+    /// The owner's definition of the hub, adapted to this cluster.
+    async fn fit(&self, hub: CreateHub) -> Result<CreateHub, BackupError> {
+        let layout = Box::pin(self.service.node.layout()).await?;
+        Ok(Box::pin(self.service.fit(hub, &layout)).await?.0)
+    }
+
+    /// Whether every partition has `replicas_min` voters, or as many as the usable nodes allow.
+    async fn is_replicated(&self, view: &HubView, hub: &Hub) -> Result<bool, Unavailable> {
+        let node = &self.service.node;
+        if !node.is_one_of_several() || self.link.row.nodes.len() >= view.replicas_min as usize {
+            return Ok(true);
+        }
+        let layout =
+            Box::pin(node.layout_with_voters(&VotersOf::Hub(view.name.clone()), VOTERS_WAIT)).await?;
+        let usable = layout.nodes.iter().filter(|it| {
+            it.state == NodeState::Active
+                && layout.absent.bars(it.id).is_none()
+                && view.placement.bars(&it.fault_domain).is_none()
+        });
+        // Placement keeps a single replica in a cluster of two nodes.
+        let needed = if layout.nodes.len() < 3 { 1 } else { usable.count().min(view.replicas_min as usize) };
+        Ok(hub.partition_ids().all(|it| layout.voters.get(&(view.id, it)).map_or(0, Vec::len) >= needed))
+    }
+}
+
+#[async_trait::async_trait]
+impl Host for NodeHost<'_> {
+    fn now(&self) -> Timestamp {
+        self.service.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.service.node.platform().clock.monotonic()
+    }
+
+    fn member(&self) -> Member {
+        self.service.link_member(&self.link.cluster)
+    }
+
+    fn lineage(&self) -> Option<u64> {
+        self.link.view.as_ref().map(|view| view.lineage().0)
+    }
+
+    fn lease_ms(&self) -> u64 {
+        self.link.view.as_ref().and_then(|view| view.backup.link.as_ref()).map_or(0, |link| link.lease_ms)
+    }
+
+    async fn observe(&self, record: &Record) -> Result<(), Failure> {
+        self.step(LinkStep::Observe(observed(record))).await
+    }
+
+    async fn leave(&self) -> Result<(), Failure> {
+        self.step(LinkStep::Leave(())).await
+    }
+
+    async fn inspect(&self) -> Result<HubState, Failure> {
+        let ((view, hub), at) = (self.hub().await?, self.now().into());
+        let (partitions, archive) =
+            (hub.maintenance_of_all().await.map_err(BackupError::from)?, view.backup.archive.clone());
+        let is_current =
+            partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
+        let has_snapshots =
+            partitions.iter().all(|it| it.state.progress.snapshot >= it.state.progress.run.max(1));
+        let mut restorable = None;
+        if is_current && has_snapshots && archive != self.link.record.archive {
+            let placements = self.service.node.placements(view.id).await.map_err(BackupError::from)?;
+            restorable = Some(
+                placements.iter().map(|it| it.lineage(view.lineage()).0).fold(view.lineage().0, u64::max),
+            );
+        }
+        // The indexes of a recovered partition mean nothing in the archive of its earlier lineage.
+        let reported = || partitions.iter().filter(|_| is_current);
+        let indexes = reported().map(|it| it.last_command).collect();
+        let archived = reported().map(|it| it.state.progress.upto).collect();
+        Ok(HubState {
+            freezes: partitions.into_iter().flat_map(|it| it.state.freezes).collect(),
+            heartbeat: Heartbeat { at, archive, indexes, archived, through: None },
+            restorable,
+        })
+    }
+
+    async fn maintain(&self, operation: Operation) -> Result<(), Failure> {
+        Ok(self.hub().await?.1.maintain_all(&operation).await.map_err(BackupError::from)?)
+    }
+
+    async fn prepare_switchover(&self, record: &Record) -> Result<(), Failure> {
+        let ((view, hub), state) = (self.hub().await?, self.inspect().await?);
+        if let Some(reason) = state.freezes.iter().find(|reason| frozen_by(reason).is_none()) {
+            return Err(refused(format!("the task hub is frozen ({reason}); thaw it first")).into());
+        }
+        if view.backup.archive != record.archive {
+            return Err(
+                refused("the task hub has started a new archive; wait for the standby".to_owned()).into()
+            );
+        }
+        let cause = format!("to {}, by {}", record.standby.address, record.request.by);
+        monitor::announce(self.service, &hub, Lifecycle::LinkSwitchoverStarted, record.request.id, cause)
+            .await;
+        // The standby takes the hub's policies from the descriptor.
+        Box::pin(self.service.describe(&view)).await?;
+        Ok(self.service.drain_queues(view.id, record).await?)
+    }
+
+    async fn archive_all(&self, within: Duration) -> Result<Vec<u64>, Failure> {
+        let (view, hub) = self.hub().await?;
+        let barriers =
+            tokio::time::timeout(within, Box::pin(archive_barrier(&view, &hub, Barrier::default()))).await;
+        Ok(barriers
+            .map_err(|_| Error::Unavailable(format!("the last uploads took more than {within:?}")))??)
+    }
+
+    async fn list_loss(&self, transfer: &Transfer) -> Result<Loss, Failure> {
+        let (view, hub) = self.hub().await?;
+        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer)).await?)
+    }
+
+    async fn retire(&self) -> Result<(), Failure> {
+        self.step(LinkStep::Retire(self.link.view.as_ref().map_or(0, |view| view.id.0))).await?;
+        tracing::info!(hub = self.link.row.hub, "another cluster owns the task hub; this one is its standby");
+        Ok(())
+    }
+
+    async fn follow(&self, record: &Record, is_final: bool) -> Result<Option<StandbyCut>, Failure> {
+        let task = if is_final { Task::Finish(()) } else { Task::Follow(()) };
+        let mut reports = self.service.ask_stagers(&self.link.row, record, task).await;
+        let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+        // The owner's first snapshot is still being uploaded.
+        let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);
+        reports.retain(|_, report| if is_final { report.is_done } else { report.error.is_empty() });
+        let Some(mut cut) = best_cut(&reports) else {
+            return error.map_or(Ok(None), |error| Err(error.into()));
+        };
+        if is_final {
+            let (_, descriptor) = self.service.bucket(&self.link.row.url)?.open(&record.archive).await?;
+            cut.adopted.owner = self.fit(descriptor.hub).await?.owner.unwrap_or_default();
+        }
+        Ok(Some(cut))
+    }
+
+    async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
+        let (service, row, adopted) = (self.service, &self.link.row, transfer.cut.adopted.clone());
+        let (archive, descriptor) = service.bucket(&row.url)?.open(&transfer.archive).await?;
+        // A cluster restore competes for the same claim.
+        if archive.supersede(&Claim { by: CLAIMANT.to_owned(), at: self.now().into() }).await?.by != CLAIMANT
+        {
+            return Err(BackupError::Superseded(row.hub.clone()).into());
+        }
+        let reports = service.ask_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
+        let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
+        if founders.is_empty() {
+            let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+            return error.map_or(Ok(()), |error| Err(error.into()));
+        }
+        let cut = loss::cut_points(&archive, transfer).await?;
+        let (lineage, keep_days) = (adopted.lineage, descriptor.keep_days);
+        let origin = Origin { lineage, url: row.url.clone(), archive: archive.id, cut, supersedes: false };
+        let hub = self.fit(descriptor.hub).await?;
+        let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
+        self.step(LinkStep::Promote(Box::new(promotion))).await?;
+        let kind = if transfer.is_failover() { "failover" } else { "switchover" };
+        service.node.metrics().links.count_transfer(&row.hub, kind);
+        tracing::info!(
+            hub = row.hub,
+            kind,
+            by = transfer.by,
+            "this cluster has taken over a linked task hub"
+        );
+        Ok(())
+    }
+
+    async fn activate(&self) -> Result<bool, Failure> {
+        let (view, hub) = self.hub().await?;
+        // Before the first write, so that the hub never runs without its backup.
+        Box::pin(self.service.publish_hub(&view.name)).await?;
+        if !self.is_replicated(&view, &hub).await.map_err(BackupError::from)? {
+            return Ok(false);
+        }
+        hub.maintain_all(&Operation::Thaw(FROZEN_RESTORED.to_owned())).await.map_err(BackupError::from)?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,134 @@
+//! Lists the client requests that a failover left behind.
+
+use archive::link::{Loss, LostRequest, Transfer};
+use archive::stage::standby::cut_point;
+use archive::stage::{Entries, Meter};
+use archive::{Archive, Error, Timeline};
+use engine::catalog::HubView;
+use engine::catalog::backup::CutPoint;
+use engine::partition::maintenance::Barrier;
+use futures_util::future::try_join_all;
+use node::Hub;
+use runtime::observe::codes;
+
+use super::refused;
+use crate::backup::manage::archive_barrier;
+use crate::backup::replay::{client_request, for_each_applied};
+use crate::backup::{BackupError, BackupService};
+
+/// Requests in one receipt.
+const LISTED_MAX: usize = 100_000;
+/// Entries per partition that a preliminary receipt reads.
+const PRELIMINARY_ENTRIES_MAX: u64 = 10_000;
+
+/// The cut of a transfer, with the snapshots that lead to it.
+pub(super) async fn cut_points(archive: &Archive, transfer: &Transfer) -> Result<Vec<CutPoint>, Error> {
+    let points: Vec<_> = (0..)
+        .zip(&transfer.cut.indexes)
+        .map(|(partition, index)| cut_point(archive, partition, *index))
+        .collect();
+    try_join_all(points).await
+}
+
+fn sort_by_time(requests: &mut [LostRequest]) {
+    requests.sort_by_cached_key(|request| request.at.parse::<jiff::Timestamp>().ok());
+}
+
+/// The archived requests beyond the cut. They are not applied, so some may have been refused.
+pub(super) async fn archived_beyond(
+    archive: &Archive,
+    transfer: &Transfer,
+) -> Result<Vec<LostRequest>, Error> {
+    let (ends, meter, mut requests) =
+        (Timeline::load(archive).await?.ends().await?, Meter::default(), Vec::new());
+    for ((partition, kept), end) in (0..).zip(transfer.cut.indexes.clone()).zip(ends) {
+        let range = (kept, end.min(kept.saturating_add(PRELIMINARY_ENTRIES_MAX)));
+        let mut entries = Entries::open(archive, partition, range, &meter).await?;
+        while let Some((id, entry)) = entries.next_entry().await? {
+            requests.extend(
+                entry.and_then(|it| client_request((partition, id.index), it.at.into(), &it.command?)),
+            );
+        }
+    }
+    sort_by_time(&mut requests);
+    Ok(requests)
+}
+
+impl BackupService {
+    /// Runs on the old owner, whose hub is frozen. It fails only if a later attempt may succeed.
+    pub(super) async fn list_loss(
+        &self,
+        view: &HubView,
+        hub: &Hub,
+        transfer: &Transfer,
+    ) -> Result<Loss, BackupError> {
+        let queued = self.queued_writes(view.id, u64::MAX).await?;
+        let mut loss = if view.backup.archive == transfer.archive {
+            match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
+                Ok(ends) => Box::pin(self.applied_beyond(self.archive_of(view)?, transfer, ends)).await?,
+                Err(why) if [&codes::BACKUP_FORKED, &codes::RESTORE_REFUSED].contains(&why.code()) => {
+                    Loss { note: format!("The old owner cannot archive its log: {why}. "), ..Loss::default() }
+                }
+                Err(why) => return Err(why),
+            }
+        } else {
+            let note = "The old owner had started a new archive, and none of its writes are listed. ";
+            Loss { note: note.to_owned(), ..Loss::default() }
+        };
+        if !queued.unchecked.is_empty() {
+            loss.note += &format!("The write queues of {} could not be read.", queued.unchecked.join(", "));
+        }
+        loss.requests.extend(queued.requests);
+        sort_by_time(&mut loss.requests);
+        Ok(Loss { note: loss.note.trim_end().to_owned(), ..loss })
+    }
+
+    async fn applied_beyond(
+        &self,
+        archive: Archive,
+        transfer: &Transfer,
+        ends: Vec<u64>,
+    ) -> Result<Loss, BackupError> {
+        let (cut, scratch, pinned) = (cut_points(&archive, transfer).await?, self.scratch(), archive.clone());
+        let work = async move || {
+            let (mut requests, mut note, meter) = (Vec::new(), String::new(), Meter::default());
+            for (partition, window) in (0..).zip(cut.into_iter().zip(ends)) {
+                let scanned =
+                    for_each_applied((&archive, partition), window, &scratch, &meter, &mut |applied, _| {
+                        requests.extend(client_request(
+                            (partition, applied.index),
+                            applied.at,
+                            &applied.command,
+                        ));
+                        Ok(requests.len() < LISTED_MAX)
+                    })
+                    .await;
+                match scanned {
+                    Err(BackupError::Archive(why)) if why.is_damage() => {
+                        note = format!("Part of the old owner's log is not in the archive: {why}. ");
+                    }
+                    scanned => scanned?,
+                }
+            }
+            if requests.len() >= LISTED_MAX {
+                note += &format!("The list ends after {LISTED_MAX} requests. ");
+            }
+            Ok(Loss { requests, note })
+        };
+        self.staging(&pinned, work).await
+    }
+
+    /// The archive and the cut after which a failover's lost requests lie.
+    pub(in crate::backup) async fn failover_cut(
+        &self,
+        hub: &str,
+        id: u64,
+    ) -> Result<(Archive, Vec<CutPoint>), BackupError> {
+        let link = self.link(hub).await?;
+        let transfer = link.record.transfers.iter().find(|it| it.id == id && it.is_failover());
+        let transfer = transfer.ok_or_else(|| refused(format!("task hub {hub:?} has no failover {id}")))?;
+        let (archive, _) = self.bucket(&link.row.url)?.open(&transfer.archive).await?;
+        let cut = cut_points(&archive, transfer).await?;
+        Ok((archive, cut))
+    }
+}

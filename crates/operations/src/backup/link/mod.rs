@@ -1,0 +1,126 @@
+//! Links to other clusters on a running node. The protocol itself is in `archive::link`.
+//!
+//! The catalog leader runs one controller per link (`runner`, `host`). Every node checks the ownership of its linked
+//! hubs (`gatekeeper`), and the future voters of a standby keep its tables (`stager`).
+
+mod discovery;
+mod gatekeeper;
+mod host;
+mod loss;
+mod monitor;
+mod operations;
+mod queues;
+mod report;
+mod runner;
+mod stager;
+
+use std::sync::{Arc, OnceLock};
+
+use archive::link::{LinkStore, Member, Record};
+use engine::catalog::backup::{ChangeLink, LinkRow, LinkStep, ObservedRecord};
+use engine::catalog::{Command, HubView};
+use node::cluster::leases::steps::BY;
+use node::for_each_open_hub;
+use prost::Message;
+use runtime::observe::codes;
+
+use super::{BackupError, BackupService};
+
+/// Marks an archive that was superseded through its link, and not by a cluster restore.
+const CLAIMANT: &str = "link";
+
+/// The part of [`BackupService`] that links use.
+#[derive(Debug, Default)]
+pub(super) struct LinkRuntime {
+    address: OnceLock<String>,
+    stagers: stager::Stagers,
+}
+
+/// A link as the catalog has it.
+#[derive(Debug, Clone)]
+struct Link {
+    row: LinkRow,
+    record: Record,
+    /// This cluster's backup id.
+    cluster: String,
+    /// `None` on a standby.
+    view: Option<HubView>,
+}
+
+impl Link {
+    fn is_owner(&self) -> bool {
+        self.record.owner.cluster == self.cluster
+    }
+
+    /// Whether this cluster still has a hub that is no longer the current one.
+    fn is_superseded(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| !self.record.is_owned_by(&self.cluster, view.lineage().0))
+    }
+}
+
+fn refused(why: String) -> BackupError {
+    BackupError::Recorded(&codes::LINK_REFUSED, why)
+}
+
+fn observed(record: &Record) -> ObservedRecord {
+    let address = Some(record.owner.address.as_str()).filter(|address| !address.is_empty());
+    ObservedRecord {
+        number: record.number,
+        owner_address: address.unwrap_or("(unknown)").to_owned(),
+        record: record.encode_to_vec().into(),
+    }
+}
+
+impl BackupService {
+    /// Runs the background tasks of links until `stop`. `listens` stands in for an unset `link.address`.
+    pub async fn run_links(self: Arc<Self>, listens: String, stop: impl Future<Output = ()>) {
+        self.links.address.get_or_init(|| self.node.config().link.address.clone().unwrap_or(listens));
+        let gates = for_each_open_hub(&self.node, stop, |hub| gatekeeper::run(Arc::clone(&self), hub));
+        let control = async {
+            self.until_in_use().await;
+            futures_util::future::join(Box::pin(runner::supervise(&self)), Box::pin(self.discover_links()))
+                .await;
+        };
+        tokio::select! {
+            biased;
+            () = gates => {}
+            () = Box::pin(self.serve_stagers()) => {}
+            () = Box::pin(self.serve_queue_checks()) => {}
+            () = Box::pin(control) => {}
+        }
+        self.links.stagers.clear();
+    }
+
+    async fn link(&self, hub: &str) -> Result<Link, BackupError> {
+        let backups = self.node.backups().await?;
+        let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {
+            let why = format!("task hub {hub:?} has no link in this cluster");
+            return Err(BackupError::Recorded(&codes::LINK_NOT_FOUND, why));
+        };
+        let record = Record::decode(row.observed.record.clone()).map_err(|why| {
+            refused(format!("the catalog's copy of the ownership record is unreadable: {why}"))
+        })?;
+        let view = self.node.hubs().await?.into_iter().find(|view| view.name == hub);
+        Ok(Link { row, record, cluster: backups.cluster, view })
+    }
+
+    fn link_store(&self, row: &LinkRow) -> Result<LinkStore, BackupError> {
+        Ok(LinkStore::new(self.bucket(&row.url)?, &row.hub))
+    }
+
+    fn link_member(&self, cluster: &str) -> Member {
+        Member { cluster: cluster.to_owned(), address: self.links.address.get().cloned().unwrap_or_default() }
+    }
+
+    /// Commits a step that no caller asked for.
+    async fn step_link(&self, row: &LinkRow, step: LinkStep) -> Result<(), BackupError> {
+        let change = ChangeLink { hub: row.hub.clone(), reserved: row.reserved, step: Some(step) };
+        if change.audit_text().is_none() {
+            Box::pin(self.node.change_catalog(&row.hub, Command::ChangeLink(change))).await?;
+        } else {
+            Box::pin(self.change(&row.hub, BY, Command::ChangeLink(change))).await?;
+            self.node.refresh_hubs();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,436 @@
+//! What operators do with a link. Each operation writes one record, and the controllers do the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api::{FailoverPlan, FailoverRequest, HubLink, LinkState, SCHEMA, SwitchoverRequest};
+use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State, frozen_by};
+use archive::objects::Descriptor;
+use archive::{Bucket, Error, Timeline, show_time};
+use engine::catalog::backup::{ChangeLink, JoinLink, LinkConfig, LinkStep};
+use engine::catalog::{Command, is_hub_name};
+use engine::partition::maintenance::Operation;
+use engine::time::Timestamp;
+use node::HubError;
+use node::access::audit_event;
+use runtime::observe::codes;
+
+use super::stager::{Task, best_cut};
+use super::{CLAIMANT, Link, observed, refused, report};
+use crate::backup::report::millis;
+use crate::backup::{BackupError, BackupService, Location};
+
+const TIMEOUT_SECONDS: u32 = 30;
+const TIMEOUT_SECONDS_MAX: u32 = 3_600;
+/// An owner with a more recent heartbeat is probably running.
+const ALIVE_WITHIN: Duration = Duration::from_secs(10);
+/// How long a forced deletion tries to reach the store.
+const FORCE_WAIT: Duration = Duration::from_secs(5);
+
+/// The current archive of the hub with this name in another cluster.
+async fn find_source(
+    bucket: &Bucket,
+    hub: &str,
+    wanted: Option<&str>,
+    me: &str,
+) -> Result<Descriptor, BackupError> {
+    let (mut found, mut unreadable) = (Vec::new(), None);
+    for id in bucket.archive_ids().await? {
+        match bucket.open(&id).await {
+            Ok((archive, it))
+                if it.hub.name == hub && it.cluster != me && wanted.is_none_or(|one| one == id) =>
+            {
+                found.push((archive.superseded().await?.is_some(), it));
+            }
+            Ok(_) => {}
+            Err(error @ (Error::Corrupt { .. } | Error::Newer(_))) => unreadable = Some(error),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    found.sort_by_key(|(_, it)| Timestamp::from(it.started));
+    let newest: BTreeMap<_, _> = found.into_iter().map(|it| (it.1.cluster.clone(), it)).collect();
+    let mut live: Vec<_> =
+        newest.into_values().filter(|(is_superseded, _)| !is_superseded).map(|it| it.1).collect();
+    if live.len() > 1 {
+        let ids = Vec::from_iter(live.into_iter().map(|it| it.archive)).join(", ");
+        return Err(refused(format!(
+            "several clusters back up a hub {hub:?} there; pass --archive with one of {ids}"
+        )));
+    }
+    let none = format!(
+        "no other cluster backs up {hub:?} there; run `outlast backup enable {hub} --to URL` on its owner"
+    );
+    live.pop().ok_or_else(|| unreadable.unwrap_or(Error::NoRestorePoint(none)).into())
+}
+
+/// Whether a cluster restore has taken over the hub of this record.
+async fn is_restored_elsewhere(bucket: &Bucket, record: &Record) -> Result<bool, Error> {
+    Ok(bucket.open(&record.archive).await?.0.superseded().await?.is_some_and(|claim| claim.by != CLAIMANT))
+}
+
+fn check_standby(link: &Link) -> Result<(), BackupError> {
+    let (hub, record) = (&link.row.hub, &link.record);
+    if record.state() == State::Ended {
+        return Err(refused(format!("the link of task hub {hub:?} was deleted")));
+    }
+    if record.standby.cluster != link.cluster {
+        let standby = &record.standby.address;
+        return Err(refused(format!(
+            "this cluster already owns {hub:?}; run the command on the standby ({standby})"
+        )));
+    }
+    if link.view.is_some() {
+        let why = format!("this cluster is still stepping down as the owner of {hub:?}");
+        return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
+    }
+    Ok(())
+}
+
+/// Whether `record` proves that the takeover behind this freeze can no longer complete.
+///
+/// Otherwise the standby may finish it once the store is back, without the writes that a thaw would admit.
+fn is_released(reason: &str, record: &Record) -> bool {
+    matches!(record.state(), State::Active | State::Ended)
+        && frozen_by(reason).is_some_and(|request| request < record.number)
+}
+
+impl BackupService {
+    /// Makes this cluster the standby of a hub that another cluster backs up to `from`. Safe to repeat.
+    pub async fn create_link(
+        &self,
+        hub: &str,
+        from: &str,
+        archive: Option<&str>,
+        by: &str,
+    ) -> Result<HubLink, BackupError> {
+        self.require_edition().await?;
+        if !is_hub_name(hub) {
+            return Err(HubError::InvalidName(hub.to_owned()).into());
+        }
+        let (url, backups) = (from.parse::<Location>()?.url().to_owned(), self.node.backups().await?);
+        match backups.links.iter().find(|row| row.hub == hub) {
+            Some(row) if row.url == url && row.reserved != 0 => return self.show_link(hub).await,
+            Some(row) => {
+                return Err(refused(format!("task hub {hub:?} is already linked through {}", row.url)));
+            }
+            None => {}
+        }
+        if self.node.hubs().await?.iter().any(|view| view.name == hub) {
+            return Err(refused(format!(
+                "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
+            )));
+        }
+        let cluster =
+            Some(backups.cluster).filter(|id| !id.is_empty()).unwrap_or_else(|| hex::encode(self.nonce()));
+        let bucket = self.bucket(&url)?;
+        let store = LinkStore::new(bucket.clone(), hub);
+        let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &cluster)).await?;
+        let config = LinkConfig { cluster, lease_ms: record.lease_ms };
+        let step = Some(LinkStep::Join(JoinLink { url, config, observed: observed(&record), owned: 0 }));
+        Box::pin(self.change(
+            hub,
+            by,
+            Command::ChangeLink(ChangeLink { hub: hub.to_owned(), reserved: 0, step }),
+        ))
+        .await?;
+        // The controller repeats this after a failure, and leaves the link if another standby was first.
+        if store.append(&record).await == Ok(false) {
+            return Err(refused(format!("another cluster has just become the standby of {hub:?}")));
+        }
+        self.show_link(hub).await
+    }
+
+    async fn joining_record(
+        &self,
+        (bucket, store): (&Bucket, &LinkStore),
+        hub: &str,
+        archive: Option<&str>,
+        cluster: &str,
+    ) -> Result<Record, BackupError> {
+        let mut last = store.newest().await?;
+        if let Some(live) = last.take_if(|record| record.state() != State::Ended) {
+            // This cluster lost its side of the link, by a forced deletion or a catalog recovery.
+            if live.standby.cluster == cluster || live.owner.cluster == cluster {
+                return Ok(live);
+            }
+            let ended = live.next(State::Ended);
+            if !is_restored_elsewhere(bucket, &live).await? || !store.append(&ended).await? {
+                return Err(refused(format!(
+                    "task hub {hub:?} already has a standby ({}); run `outlast link delete {hub}` on its owner first",
+                    live.standby.address
+                )));
+            }
+            last = Some(ended);
+        }
+        let source = find_source(bucket, hub, archive, cluster).await?;
+        bucket.probe(self.node.platform().entropy.next_u64()).await?;
+        Ok(Record {
+            number: last.map_or(0, |record| record.number) + 1,
+            owner: Member { cluster: source.cluster, address: String::new() },
+            standby: self.link_member(cluster),
+            lineage: source.lineage,
+            highest_lineage: source.lineage.max(source.recovered_lineage),
+            archive: source.archive,
+            lease_ms: self.node.config().link.lease_ms(),
+            ..Record::default()
+        })
+    }
+
+    /// The link with the newest record in the store.
+    async fn current_link(&self, hub: &str) -> Result<Link, BackupError> {
+        let link = self.link(hub).await?;
+        let record = self.link_store(&link.row)?.read_on(link.record.number).await?;
+        if record != link.record {
+            // The caller's next status request must not show an older record.
+            drop(self.step_link(&link.row, LinkStep::Observe(observed(&record))).await);
+        }
+        Ok(Link { record, ..link })
+    }
+
+    async fn append_record(&self, link: &Link, record: &Record) -> Result<(), BackupError> {
+        let hub = &link.row.hub;
+        let has_won = self.link_store(&link.row)?.append(record).await.map_err(|why| {
+            let why =
+                format!("{why}; the request may still take effect, so check `outlast link status {hub}`");
+            BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why)
+        })?;
+        if !has_won {
+            return Err(refused(format!(
+                "the link changed meanwhile; check `outlast link status {hub}` and retry"
+            )));
+        }
+        // The controller stores it too.
+        drop(self.step_link(&link.row, LinkStep::Observe(observed(record))).await);
+        Ok(())
+    }
+
+    async fn start_request(
+        &self,
+        link: Link,
+        state: State,
+        request: Request,
+    ) -> Result<HubLink, BackupError> {
+        let record = link.record.start(state, request);
+        self.append_record(&link, &record).await?;
+        Ok(Box::pin(self.describe_link(&Link { record, ..link })).await)
+    }
+
+    /// Asks the owner to hand the hub over. A switchover that is already in progress is returned.
+    pub async fn switch_over(
+        &self,
+        hub: &str,
+        options: &SwitchoverRequest,
+        by: &str,
+    ) -> Result<HubLink, BackupError> {
+        let timeout_seconds = options.timeout_seconds.unwrap_or(TIMEOUT_SECONDS);
+        if !(1..=TIMEOUT_SECONDS_MAX).contains(&timeout_seconds) {
+            let why = format!("the timeout must be 1 to {TIMEOUT_SECONDS_MAX} seconds");
+            return Err(BackupError::Recorded(&codes::BODY_INVALID, why));
+        }
+        let link = self.current_link(hub).await?;
+        check_standby(&link)?;
+        let status = Box::pin(self.describe_link(&link)).await;
+        if !matches!(status.state, LinkState::Ready | LinkState::SwitchingOver) {
+            let why = status.problem.map_or_else(|| "it has no current copy yet".to_owned(), |it| it.detail);
+            let why = format!("the standby of {hub:?} is not ready for a switchover: {why}");
+            return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
+        }
+        if options.dry_run || link.record.is_switching() {
+            return Ok(status);
+        }
+        let ignore_unreachable = options.ignore_unreachable;
+        let detail = format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
+        Box::pin(self.node.record_audit_event(by, audit_event("switch-over-link", hub, &detail))).await?;
+        let request =
+            Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
+        Box::pin(self.start_request(link, State::Requested, request)).await
+    }
+
+    /// What a failover would lose now. Changes nothing.
+    pub async fn plan_failover(&self, hub: &str) -> Result<FailoverPlan, BackupError> {
+        Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await
+    }
+
+    /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
+    async fn link_for_failover(&self, hub: &str) -> Result<Link, BackupError> {
+        let mut link = self.current_link(hub).await?;
+        let (bucket, record) = (self.bucket(&link.row.url)?, &mut link.record);
+        if record.state() == State::FailingOver {
+            return Ok(link);
+        }
+        for id in bucket.archive_ids().await? {
+            let (archive, it) = match bucket.open(&id).await {
+                Err(Error::Corrupt { .. } | Error::Newer(_)) => continue,
+                opened => opened?,
+            };
+            let highest = it.lineage.max(it.recovered_lineage);
+            let is_newer =
+                id != record.archive && (highest > record.highest_lineage || record.founding().is_some());
+            if is_newer && it.hub.name == hub && record.is_owned_by(&it.cluster, it.lineage) {
+                match Timeline::load(&archive).await?.cut(None).await {
+                    Ok(_) => (record.archive, record.highest_lineage) = (id, highest),
+                    Err(why @ (Error::Unavailable(_) | Error::Denied(_))) => return Err(why.into()),
+                    Err(_) => {}
+                }
+            }
+        }
+        Ok(link)
+    }
+
+    async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, BackupError> {
+        check_standby(link)?;
+        let (Link { row, record, .. }, mut warnings) = (link, Vec::new());
+        let (bucket, hub) = (self.bucket(&row.url)?, &row.hub);
+        if record.state() == State::Joining {
+            return Err(refused(format!(
+                "the owner has never accepted the link, so it would serve again if it returned; \
+                 run `outlast link delete {hub}`, then restore the hub from its backup"
+            )));
+        }
+        if is_restored_elsewhere(&bucket, record).await? {
+            return Err(BackupError::Superseded(hub.clone()));
+        }
+        let reports = self.ask_stagers(row, record, Task::Status(())).await;
+        let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+        match error {
+            Some(error) if error.code() == &codes::BACKUP_NEWER => return Err(error),
+            error => {
+                warnings.extend(error.map(|error| format!("The standby has stopped following: {error}.")))
+            }
+        }
+        let cut = if let Some(cut) = best_cut(&reports) {
+            cut
+        } else {
+            warnings.push("The standby has no current copy, and must first download the backup.".to_owned());
+            let cut = Timeline::load(&bucket.open(&record.archive).await?.0).await?.cut(None).await?;
+            let (indexes, through) =
+                (cut.points.iter().map(|it| it.index).collect(), vec![cut.at.into(); cut.points.len()]);
+            StandbyCut { indexes, through, ..StandbyCut::default() }
+        };
+        let seen = self.link_heartbeat(link, &record.owner.cluster).await.map(|it| Timestamp::from(it.at));
+        if seen.is_some_and(|at| self.now().since(at) < ALIVE_WITHIN) {
+            warnings.push(format!(
+                "The owner was running seconds ago. `outlast link switchover {hub}` loses nothing."
+            ));
+        }
+        if record.lease_wait().is_none() {
+            warnings.push(
+                "An owner that runs and cannot reach the store keeps serving. Make sure it is down."
+                    .to_owned(),
+            );
+        }
+        warnings.push("Activities whose results are lost run again, and overdue timers fire.".to_owned());
+        let identity = format!("{hub} {} {} {}", record.owner.cluster, record.lineage, record.archive);
+        Ok(FailoverPlan {
+            schema: SCHEMA,
+            hub: hub.clone(),
+            plan: format!("{:.16}", blake3::hash(identity.as_bytes()).to_hex().as_str()),
+            owner_address: record.owner.address.clone(),
+            owner_seen_at: seen.map(show_time),
+            complete_through: show_time(cut.complete_through()),
+            lease_wait_ms: record.lease_wait().map(millis),
+            partitions: report::partitions(&cut),
+            warnings,
+        })
+    }
+
+    /// Fences the owner, after which this cluster takes over. A failover that is already in progress is returned.
+    pub async fn fail_over(
+        &self,
+        hub: &str,
+        request: &FailoverRequest,
+        by: &str,
+    ) -> Result<HubLink, BackupError> {
+        let link = Box::pin(self.link_for_failover(hub)).await?;
+        let plan = Box::pin(self.failover_plan(&link)).await?;
+        if plan.plan != request.plan {
+            return Err(refused(format!(
+                "the plan is out of date; review `outlast link failover {hub} --dry-run`"
+            )));
+        }
+        if link.record.state() == State::FailingOver {
+            return Ok(Box::pin(self.describe_link(&link)).await);
+        }
+        if plan.lease_wait_ms.is_none() && !request.attest_owner_down {
+            let why = "the link has no lease; make sure that the owner is down, then set attest_owner_down";
+            return Err(BackupError::Recorded(&codes::CONFIRMATION_MISSING, why.to_owned()));
+        }
+        let fence = if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
+        Box::pin(self.node.record_audit_event(
+            by,
+            audit_event("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan)),
+        ))
+        .await?;
+        let request = Request { by: by.to_owned(), ..Request::default() };
+        Box::pin(self.start_request(link, State::FailingOver, request)).await
+    }
+
+    /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
+    pub async fn delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
+        let link = self.current_link(hub).await?;
+        if link.record.state() == State::Ended {
+            return Ok(());
+        }
+        Box::pin(self.node.record_audit_event(by, audit_event("delete-link", hub, &link.row.url))).await?;
+        self.append_record(&link, &link.record.next(State::Ended)).await
+    }
+
+    /// Leaves a link even without the store. A superseded owner is retired as it is. Any other serves again,
+    /// unless an undecided takeover has frozen it.
+    pub async fn force_delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
+        let known = self.link(hub).await?;
+        Box::pin(self.node.record_audit_event(by, audit_event("force-delete-link", hub, &known.row.url)))
+            .await?;
+        let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
+            Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
+                return self.append_record(&link, &link.record.next(State::Ended)).await;
+            }
+            Ok(Ok(link)) => link,
+            Ok(Err(_)) | Err(_) => known,
+        };
+        match &link.view {
+            Some(view) if link.is_superseded() => {
+                self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
+            }
+            Some(_) => {
+                let (_, open) = Box::pin(self.node.current_hub(hub)).await?;
+                let statuses = open.maintenance_of_all().await?;
+                let reasons: BTreeSet<_> = statuses
+                    .into_iter()
+                    .flat_map(|it| it.state.freezes)
+                    .filter(|it| is_released(it, &link.record))
+                    .collect();
+                for reason in reasons {
+                    open.maintain_all(&Operation::Thaw(reason)).await?;
+                }
+            }
+            None => {}
+        }
+        self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
+        // Opens this node's gate before the caller's next request.
+        drop(Box::pin(self.node.current_hub(hub)).await);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use archive::link::freeze_reason;
+
+    use super::*;
+
+    #[test]
+    fn a_forced_deletion_keeps_the_freeze_of_an_undecided_takeover() {
+        for (number, state, expected) in [
+            (4, State::Active, false),
+            (5, State::Requested, false),
+            (6, State::Frozen, false),
+            (7, State::FailingOver, false),
+            (7, State::Active, true),
+            (7, State::Ended, true),
+        ] {
+            let record = Record { number, state: state.into(), ..Record::default() };
+            assert_eq!(is_released(&freeze_reason(5), &record), expected, "{number} {state:?}");
+        }
+    }
+}

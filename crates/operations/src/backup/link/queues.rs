@@ -1,0 +1,110 @@
+//! Finds a hub's queued writes on all nodes. They are acknowledged but in no log, so no archive has them.
+
+use std::time::Duration;
+
+use archive::link::{Loss, LostRequest, Record};
+use archive::show_time;
+use bytes::Bytes;
+use engine::id::HubId;
+use engine::time::Timestamp;
+use futures_util::future::join_all;
+use node::queued::WriteStatus;
+use prost::Message;
+use tokio::time::{sleep, timeout};
+
+use super::refused;
+use crate::backup::{BackupError, BackupService};
+
+const SERVICE: u32 = 176;
+const REPLY_WAIT: Duration = Duration::from_secs(5);
+const DRAIN_POLL: Duration = Duration::from_millis(250);
+const DRAIN_POLLS: usize = 20;
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Call {
+    #[prost(uint32, tag = "1")]
+    hub: u32,
+    /// The node stops queueing until it reads a later record.
+    #[prost(uint64, tag = "2")]
+    record: u64,
+}
+
+/// The queued writes of a hub.
+#[derive(Default)]
+pub(super) struct QueuedWrites {
+    pub(super) requests: Vec<LostRequest>,
+    /// The nodes whose queue could not be read.
+    pub(super) unchecked: Vec<String>,
+}
+
+impl BackupService {
+    pub(super) async fn serve_queue_checks(&self) {
+        self.node.gateway().serve_calls(SERVICE, |_, body| std::future::ready(self.hold_queue(body))).await;
+    }
+
+    fn hold_queue(&self, body: Bytes) -> Bytes {
+        let (call, queued) = (Call::decode(body).unwrap_or_default(), self.node.queued());
+        if let Some(hub) = self.node.open_hub_of(HubId(call.hub)) {
+            hub.gate().hold_queue(call.record);
+        }
+        let mut writes = queued.list();
+        writes.retain(|(_, write, status)| write.hub == call.hub && !matches!(status, WriteStatus::Ended(_)));
+        let requests = writes.into_iter().map(|(number, write, _)| LostRequest {
+            position: number.to_string(),
+            at: show_time(Timestamp::ZERO.plus(Duration::from_millis(write.queued_ms))),
+            kind: write.verb,
+            id: write.instance,
+            name: String::new(),
+        });
+        let note = queued.trouble().map(|trouble| trouble.to_string()).unwrap_or_default();
+        Loss { requests: requests.collect(), note }.encode_to_vec().into()
+    }
+
+    /// Stops queueing on every node, and lists what is queued.
+    pub(super) async fn queued_writes(&self, hub: HubId, record: u64) -> Result<QueuedWrites, BackupError> {
+        let (gateway, layout) = (self.node.gateway(), Box::pin(self.node.layout()).await?);
+        let mut nodes: Vec<_> = layout.nodes.into_iter().map(|node| (node.id, node.name)).collect();
+        if nodes.is_empty() {
+            nodes.push((gateway.me(), "local".to_owned()));
+        }
+        let body = Bytes::from(Call { hub: hub.0, record }.encode_to_vec());
+        let calls: Vec<_> = nodes
+            .iter()
+            .map(|(id, _)| timeout(REPLY_WAIT, gateway.call_node(*id, SERVICE, body.clone())))
+            .collect();
+        let (replies, mut found) = (join_all(calls).await, QueuedWrites::default());
+        for ((_, node), reply) in nodes.into_iter().zip(replies) {
+            match reply.ok().flatten().and_then(|reply| Loss::decode(reply).ok()) {
+                Some(Loss { requests, note }) if note.is_empty() => {
+                    let place = |it: LostRequest| LostRequest {
+                        position: format!("queued:{node}:{}", it.position),
+                        ..it
+                    };
+                    found.requests.extend(requests.into_iter().map(place));
+                }
+                Some(_) | None => found.unchecked.push(node),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Waits until no write of the hub is queued, or says why the switchover cannot proceed.
+    pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<(), BackupError> {
+        let mut first = String::new();
+        for _ in 0..DRAIN_POLLS {
+            let QueuedWrites { requests, unchecked } = self.queued_writes(hub, record.number).await?;
+            if !unchecked.is_empty() && !record.request.ignore_unreachable {
+                return Err(refused(format!(
+                    "cannot check for queued writes on {}; bring those nodes back, or pass --ignore-unreachable",
+                    unchecked.join(", ")
+                )));
+            }
+            let Some(write) = requests.into_iter().next() else { return Ok(()) };
+            first = write.position;
+            sleep(DRAIN_POLL).await;
+        }
+        Err(refused(format!(
+            "writes are still queued ({first}); send or drop them with `outlast node queued`"
+        )))
+    }
+}

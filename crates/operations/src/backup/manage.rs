@@ -1,0 +1,172 @@
+//! Enables and disables backup, reports its status, and waits until a hub is restorable.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use archive::{Cut, Error, Timeline};
+use bytes::Bytes;
+use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
+use engine::catalog::{Command, HubView};
+use engine::partition::maintenance::{Barrier, Operation};
+use futures_util::future::join_all;
+use node::Hub;
+use partition::maintenance::MaintenanceStatus;
+use runtime::observe::codes::{self, Code};
+
+use super::{BackupError, BackupService, Location, archiver};
+
+const BARRIER_POLL: Duration = Duration::from_millis(100);
+/// How long a status request waits for a partition's leader.
+const STATUS_WAIT: Duration = Duration::from_secs(3);
+
+/// A hub's backup as its partition leaders report it. It needs no access to the store.
+#[derive(Debug)]
+pub struct HubBackup {
+    /// The hub, with its backup configuration.
+    pub view: HubView,
+    /// By partition; `None` if no leader answered.
+    pub partitions: Vec<Option<MaintenanceStatus>>,
+    /// Age of the oldest acknowledged write that is not restorable. `None` if that is unknown, or nothing is restorable.
+    pub rpo: Option<Duration>,
+    /// The freeze reasons of all partitions.
+    pub freezes: BTreeSet<String>,
+    /// What an operator must fix, and its cause.
+    pub problem: Option<(&'static Code, String)>,
+}
+
+impl BackupService {
+    /// Validates a location, probes it, and builds the catalog command. An empty `hub` means the cluster default.
+    pub async fn prepare_enable(
+        &self,
+        hub: &str,
+        url: &str,
+        keep_days: u32,
+    ) -> Result<SetBackup, BackupError> {
+        self.require_edition().await?;
+        let (location, platform) = (url.parse::<Location>()?, self.node.platform());
+        if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
+            return Err(BackupError::Location(format!(
+                "the retention period must be 1 to {KEEP_DAYS_MAX} days"
+            )));
+        }
+        let bucket = self.bucket(location.url())?;
+        if let Some(directory) = location.directory()
+            && std::path::absolute(&self.node.config().node.data_dir)
+                .is_ok_and(|data| directory.starts_with(data))
+        {
+            return Err(BackupError::Location(
+                "a backup inside the data directory would be lost with it".to_owned(),
+            ));
+        }
+        // A location that is in use and looks new is not mounted.
+        if self.hubs_backed_up_to(location.url()).await?.is_empty() {
+            self.client(location.url())?.initialize().await?;
+        }
+        Box::pin(self.check_store(location.url())).await?;
+        bucket.probe(platform.entropy.next_u64()).await?;
+        Ok(SetBackup { hub: hub.to_owned(), url: location.url().to_owned(), keep_days, nonce: self.nonce() })
+    }
+
+    pub(super) fn nonce(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.node.platform().entropy.next_u64().to_be_bytes())
+    }
+
+    /// Commits a command from [`Self::prepare_enable`], or one with an empty URL, which disables backup.
+    pub async fn set_backup(&self, command: SetBackup, by: &str) -> Result<(), BackupError> {
+        let hub = command.hub.clone();
+        self.change(&hub, by, Command::SetBackup(SetBackup { nonce: self.nonce(), ..command })).await?;
+        if !hub.is_empty()
+            && let Err(why) = self.publish_hub(&hub).await
+        {
+            tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
+        }
+        Ok(())
+    }
+
+    /// The current RPO, freezes and problems of a hub.
+    pub async fn status(&self, name: &str) -> Result<HubBackup, BackupError> {
+        let (view, hub) = self.node.current_hub(name).await?;
+        let asked = hub
+            .partition_ids()
+            .map(|partition| tokio::time::timeout(STATUS_WAIT, hub.maintenance(partition)));
+        let partitions: Vec<_> = join_all(asked).await.into_iter().map(|status| status.ok()?.ok()).collect();
+        let rpo_of = |status: &Option<MaintenanceStatus>| {
+            let status = status.as_ref().filter(|it| {
+                it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0
+            })?;
+            Some(status.exposed_since().map_or(Duration::ZERO, |since| self.now().since(since)))
+        };
+        let rpo =
+            partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));
+        let freezes = partitions.iter().flatten().flat_map(|status| status.state.freezes.clone()).collect();
+        let problems = (0..).zip(&partitions).filter_map(|(partition, status): (u32, _)| match status {
+            Some(status) => archiver::problem(status, self.now(), self.node.config().backup.rpo_warning),
+            None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
+        });
+        let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);
+        Ok(HubBackup { view, partitions, rpo, freezes, problem })
+    }
+
+    /// Returns once everything acknowledged before the call is restorable from the store alone.
+    pub async fn create(&self, name: &str, barrier: Barrier) -> Result<Cut, BackupError> {
+        let (view, hub) = self.node.current_hub(name).await?;
+        let archive = self.archive_of(&view)?;
+        if !self.publish_hub(name).await? {
+            return Err(BackupError::Refused(format!(
+                "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
+            )));
+        }
+        let acknowledged = archive_barrier(&view, &hub, barrier).await?;
+        // Those entries and the snapshots may depend on later entries of other partitions, which a second barrier covers.
+        archive_barrier(&view, &hub, Barrier::default()).await?;
+        self.publish_catalog(Some(&view.backup.url)).await?;
+        let cut = Timeline::load(&archive).await?.cut(None).await?;
+        match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
+            Some(partition) => Err(Error::Inconsistent(format!(
+                "the store lacks entries that partition {partition} has uploaded"
+            ))
+            .into()),
+            None => Ok(cut),
+        }
+    }
+}
+
+/// Commits a barrier in every partition and waits until each is archived with a snapshot. Returns their indexes.
+pub(super) async fn archive_barrier(
+    view: &HubView,
+    hub: &Hub,
+    barrier: Barrier,
+) -> Result<Vec<u64>, BackupError> {
+    hub.maintain_all(&Operation::Barrier(barrier)).await?;
+    let barriers: Vec<u64> = hub.maintenance_of_all().await?.iter().map(|it| it.state.barrier).collect();
+    for (partition, &index) in hub.partition_ids().zip(&barriers) {
+        loop {
+            let state = hub.maintenance(partition).await?.state;
+            let progress = &state.progress;
+            if state.config.archive != view.backup.archive || hub.dispatch().is_closed() {
+                return Err(BackupError::Refused(format!(
+                    "task hub {:?} or its backup was changed meanwhile; repeat the command",
+                    view.name
+                )));
+            }
+            if state.closed_archive == view.backup.archive {
+                return Err(BackupError::Refused(format!(
+                    "backup of {}/{partition} resumes when its recovery ends; see `outlast recovery list`",
+                    view.name
+                )));
+            }
+            if progress.upto >= index
+                && progress.snapshot >= progress.run.max(state.snapshot_wanted.min(index))
+            {
+                break;
+            }
+            if let Some(error) = BackupError::recorded(&progress.error)
+                .filter(|_| progress.is_forked || progress.failed_barrier >= index)
+            {
+                return Err(error);
+            }
+            tokio::time::sleep(BARRIER_POLL).await;
+        }
+    }
+    Ok(barriers)
+}

@@ -1,0 +1,149 @@
+//! Describes backups and restores in the types of the admin API.
+
+use std::time::Duration;
+
+use api::{
+    ArchiveList, BackupArchive, BackupProgress, BackupVerification, HubBackupStatus, RestoreState, SCHEMA,
+    TimeRange, Warning,
+};
+use archive::{Cut, Error, Timeline, show_time};
+use engine::catalog::HubView;
+use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
+use runtime::observe::codes::Code;
+
+use super::{BackupError, BackupService, RestorePoint, Selector};
+
+/// Status matters most while the store is down, so it waits only briefly for the verification record.
+const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
+
+pub(super) fn warning(code: &Code, detail: String) -> Warning {
+    Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
+}
+
+pub(super) fn recorded(text: &str) -> Option<Warning> {
+    BackupError::recorded(text).map(|error| warning(error.code(), error.to_string()))
+}
+
+/// Rounds up, so that a bound stays a bound.
+pub(super) fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// A cut of the named archive.
+pub fn cut(hub: &str, url: &str, archive: &str, cut: &Cut) -> api::RestorePoint {
+    api::RestorePoint {
+        hub: hub.to_owned(),
+        url: url.to_owned(),
+        archive: archive.to_owned(),
+        at: show_time(cut.at),
+        retreat_ms: millis(cut.retreat),
+        indexes: cut.points.iter().map(|it| it.index).collect(),
+        instances: None,
+    }
+}
+
+/// A cut that was found in a store.
+pub fn point(point: &RestorePoint) -> api::RestorePoint {
+    cut(&point.descriptor.hub.name, &point.url, &point.archive.id, &point.cut)
+}
+
+/// Extrapolates the remaining time from the average rate.
+pub fn progress(Transferred { bytes, total }: Transferred, elapsed: Duration) -> BackupProgress {
+    let left = (elapsed.as_millis() * u128::from(total.saturating_sub(bytes))).checked_div(bytes.into());
+    let eta_seconds = left.filter(|left| *left > 0).and_then(|left| left.div_ceil(1_000).try_into().ok());
+    BackupProgress { bytes, total_bytes: total, eta_seconds }
+}
+
+/// The progress or receipt of a restore.
+pub fn restore(job: &RestoreJob) -> api::Restore {
+    let (began, updated): (_, engine::time::Timestamp) = (job.began.into(), job.updated.into());
+    let (state, elapsed) = match job.stage() {
+        RestoreStage::Staging => (RestoreState::Staging, updated.since(began)),
+        RestoreStage::Done => (RestoreState::Done, Duration::ZERO),
+        RestoreStage::Aborting => (RestoreState::Aborting, Duration::ZERO),
+        RestoreStage::Failed => (RestoreState::Failed, Duration::ZERO),
+    };
+    api::Restore {
+        id: job.id,
+        hub: job.hub.name.clone(),
+        state,
+        url: job.origin.url.clone(),
+        archive: job.origin.archive.clone(),
+        at: show_time(job.at.into()),
+        indexes: job.origin.cut.iter().map(|it| it.index).collect(),
+        lineage: job.origin.lineage,
+        replaced: (job.replaces != 0 && state == RestoreState::Done).then(|| job.replaced_name()),
+        progress: progress(job.transferred, elapsed),
+        error: recorded(&job.error),
+        by: job.by.clone(),
+        started_at: show_time(began),
+        updated_at: show_time(updated),
+        digests: job.digests.iter().map(|digest| format!("{digest:016x}")).collect(),
+    }
+}
+
+impl BackupService {
+    /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
+    pub async fn report_status(&self, view: &HubView) -> HubBackupStatus {
+        let (status, verification) =
+            tokio::join!(biased; self.status(&view.name), self.last_verification(view));
+        let (rpo, freezes, problem) = match status {
+            Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
+            Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
+        };
+        let config = Some(&view.backup).filter(|it| it.is_enabled());
+        HubBackupStatus {
+            hub: view.name.clone(),
+            url: config.map(|it| it.url.clone()),
+            archive: config.map(|it| it.archive.clone()),
+            keep_days: config.map(|it| it.keep_days),
+            rpo_ms: config.and(rpo).map(millis),
+            freezes,
+            problem: problem.map(|(code, detail)| warning(code, detail)),
+            verification,
+        }
+    }
+
+    async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
+        let archive = self.archive_of(view).ok()?;
+        let last = tokio::time::timeout(VERIFICATION_WAIT, archive.verification()).await.ok()?.ok()?;
+        Some(last.map_or_else(BackupVerification::default, |last| BackupVerification {
+            at: Some(show_time(last.at.into())),
+            error: recorded(&last.error),
+            verified: last.verified.map(|at| show_time(at.into())),
+        }))
+    }
+
+    /// The ranges and gaps of each archive. A damaged archive does not hide the others.
+    pub async fn report_archives(&self, selector: &Selector) -> Result<ArchiveList, BackupError> {
+        let ((url, found), mut archives) = (self.archives(selector).await?, Vec::new());
+        let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
+        for (archive, descriptor) in found {
+            let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
+                Ok(ranges) => (ranges, None),
+                Err(error) if Error::is_damage(&error) => (Vec::new(), Some(BackupError::from(error))),
+                Err(error) => return Err(error.into()),
+            };
+            archives.push(BackupArchive {
+                archive: archive.id,
+                cluster: descriptor.cluster,
+                started_at: show_time(descriptor.started.into()),
+                ranges: ranges.iter().map(|it| range(it.from, it.to)).collect(),
+                gaps: ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect(),
+                problem: problem.map(|error| warning(error.code(), error.to_string())),
+            });
+        }
+        Ok(ArchiveList { schema: SCHEMA, url, archives })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remaining_time_needs_a_rate_and_remaining_bytes() {
+        let eta = |bytes| progress(Transferred { bytes, total: 100 }, Duration::from_secs(10)).eta_seconds;
+        assert_eq!([0, 25, 99, 100, 101].map(eta), [None, Some(30), Some(1), None, None]);
+    }
+}

@@ -1,0 +1,190 @@
+//! Plans, starts and cancels the restore of one hub.
+
+use archive::objects::Descriptor;
+use engine::catalog::backup::{Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup};
+use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
+use engine::id::NodeId;
+use engine::time::Timestamp;
+use node::HubError;
+use node::layout::{Layout, ReplicasWanted};
+use runtime::observe::codes;
+
+use crate::backup::{BackupError, BackupService, RestorePoint, coordinator};
+
+/// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
+const LINEAGE_LEAP: u64 = 16;
+
+/// The hub that a restore creates. It always gets a new id and token key.
+#[derive(Debug, Clone)]
+pub enum Target {
+    /// A hub under a name that is free.
+    New(String),
+    /// A hub that takes the name of this one, which stays soft-deleted under another name.
+    Replace(String),
+}
+
+/// A restore that can be started.
+#[derive(Debug, Clone)]
+pub struct RestorePlan {
+    /// The cut to restore.
+    pub point: RestorePoint,
+    /// The job for the catalog.
+    pub job: RestoreJob,
+    /// Parts of the hub's definition that this cluster cannot satisfy.
+    pub warnings: Vec<String>,
+}
+
+impl BackupService {
+    /// Checks the target and chooses the founder. `requested` is the time that the operator gave. Changes nothing.
+    pub async fn plan_restore(
+        &self,
+        point: RestorePoint,
+        target: &Target,
+        requested: Option<Timestamp>,
+    ) -> Result<RestorePlan, BackupError> {
+        self.require_edition().await?;
+        let (Target::New(name) | Target::Replace(name)) = target;
+        let (layout, backups) = (self.node.layout().await?, self.node.backups().await?);
+        if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
+            return Err(BackupError::Refused(format!(
+                "restore {} to {name:?} is still running; wait for it or cancel it",
+                job.id
+            )));
+        }
+        if backups.links.iter().any(|link| link.hub == *name) {
+            return Err(HubError::Barred(engine::catalog::Refusal::Linked).into());
+        }
+        let replaced = Self::check_target(target, &layout)?;
+        let source = &point.descriptor;
+        // A replacement keeps today's policies: they describe the cluster, not the data.
+        let wanted = match replaced {
+            Some(old) => coordinator::definition(old, &self.node.leases().await?),
+            None => source.hub.clone(),
+        };
+        let wanted = CreateHub {
+            name: name.clone(),
+            partitions: source.hub.partitions,
+            mode: source.hub.mode,
+            volatile: source.hub.volatile,
+            ..wanted
+        };
+        let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
+        if let Some(old) = replaced {
+            warnings.extend(Box::pin(self.check_replaceable(old, &layout)).await?);
+        }
+        let lineage = next_lineage(name, source, &layout, &backups);
+        let inherited = replaced.map(|old| &old.backup).filter(|config| config.generation > 0);
+        let job = RestoreJob {
+            hub,
+            origin: Origin {
+                lineage,
+                url: point.url.clone(),
+                archive: source.archive.clone(),
+                cut: point.cut.points.clone(),
+                supersedes: false,
+            },
+            at: point.cut.at.into(),
+            requested: requested.map_or_else(|| "latest".to_owned(), archive::show_time),
+            replaces: replaced.map_or(0, |old| old.id.0),
+            backup: inherited.map(|it| SetBackup {
+                url: it.url.clone(),
+                keep_days: it.keep_days,
+                ..SetBackup::default()
+            }),
+            node: node.0,
+            ..RestoreJob::default()
+        };
+        Ok(RestorePlan { point, job, warnings })
+    }
+
+    /// Returns the hub to be replaced.
+    fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, BackupError> {
+        let (Target::New(name) | Target::Replace(name)) = target;
+        match (target, layout.hubs.iter().find(|hub| hub.name == *name)) {
+            (_, Some(hub)) if hub.deleted.is_some() => Err(HubError::Deleted(name.clone()).into()),
+            (Target::New(_), None) => Ok(None),
+            (Target::New(_), Some(_)) => Err(HubError::Exists(name.clone()).into()),
+            (Target::Replace(_), None) => Err(HubError::NotFound(name.clone()).into()),
+            (Target::Replace(_), Some(hub)) => Ok(Some(hub)),
+        }
+    }
+
+    /// Adapts a definition to this cluster's nodes, and picks the founder.
+    pub(in crate::backup) async fn fit(
+        &self,
+        mut hub: CreateHub,
+        layout: &Layout,
+    ) -> Result<(CreateHub, NodeId, Vec<String>), BackupError> {
+        let (mut warnings, me) = (Vec::new(), self.node.gateway().me());
+        let has_site = |site: &str| match layout.nodes.is_empty() {
+            true => site == self.node.config().location.site,
+            false => layout.nodes.iter().any(|node| node.site == site && !node.witness),
+        };
+        if hub.policy.take_if(|policy| !policy.sites_beyond(None).all(has_site)).is_some() {
+            warnings.push(
+                "The lease policy names a site without nodes here and is reset to the default.".to_owned(),
+            );
+        }
+        let is_unmet = |policy: &mut PlacementPolicy| {
+            policy != PlacementPolicy::ANYWHERE
+                && !layout.nodes.iter().any(|node| !node.witness && policy.bars(&node.fault_domain).is_none())
+        };
+        if let Some(policy) = hub.placement.take_if(is_unmet) {
+            warnings
+                .push(format!("No node here satisfies the placement policy ({policy}), so it is dropped."));
+        }
+        let policy = hub.placement.clone();
+        let wanted =
+            ReplicasWanted { min: Some(1), one_domain_is_fine: true, policy, ..ReplicasWanted::default() };
+        let fresh = self.node.new_hub(&hub.name, (hub.partitions, hub.mode()), (wanted, layout)).await?;
+        let holders = fresh
+            .placements
+            .iter()
+            .flat_map(|placed| &placed.nodes)
+            .filter_map(|id| layout.node(NodeId(*id)));
+        let founder =
+            holders.filter(|node| !node.witness).max_by_key(|node| node.id == me).map_or(me, |node| node.id);
+        let owner = hub.owner.filter(|site| has_site(site)).or(fresh.owner);
+        Ok((
+            CreateHub { key: fresh.key, owner, policy: hub.policy.or(fresh.policy), ..hub },
+            founder,
+            warnings,
+        ))
+    }
+
+    /// Records a planned restore in the catalog. From then on it runs without the caller.
+    pub async fn begin_restore(&self, plan: &RestorePlan, by: &str) -> Result<RestoreJob, BackupError> {
+        let job = RestoreJob { by: by.to_owned(), ..plan.job.clone() };
+        self.change(&plan.job.hub.name, by, Command::BeginRestore(Box::new(job))).await?;
+        let jobs = self.node.backups().await?.restores;
+        jobs.into_iter()
+            .find(|job| job.hub.key == plan.job.hub.key)
+            .ok_or_else(|| HubError::NotFound(plan.job.hub.name.clone()).into())
+    }
+
+    /// A running restore, or its receipt.
+    pub async fn restore_job(&self, id: u32) -> Result<RestoreJob, BackupError> {
+        let job = self.node.backups().await?.restores.into_iter().find(|job| job.id == id);
+        job.ok_or_else(|| BackupError::Refused(format!("there is no restore {id}")))
+    }
+
+    /// Aborts a restore that has not created its hub yet.
+    pub async fn cancel_restore(&self, id: u32, by: &str) -> Result<(), BackupError> {
+        let job = self.restore_job(id).await?;
+        if job.stage() != RestoreStage::Staging {
+            return Err(BackupError::Refused(format!("restore {id} has ended and cannot be cancelled")));
+        }
+        let why = BackupError::Recorded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
+        self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
+    }
+}
+
+/// A lineage above every one that the source, its earlier restores or the hub called `name` may have used.
+fn next_lineage(name: &str, source: &Descriptor, layout: &Layout, backups: &Backups) -> u64 {
+    let related = layout.hubs.iter().filter(|it| it.name == name || it.name == source.hub.name);
+    let siblings = backups.restores.iter().filter(|job| job.origin.archive == source.archive);
+    let leap = if source.cluster == backups.cluster { 1 } else { LINEAGE_LEAP };
+    let known =
+        related.map(|it| layout.next_lineage(it, &[]).0).chain(siblings.map(|job| job.origin.lineage + 1));
+    known.fold(source.lineage.max(source.recovered_lineage) + leap, u64::max)
+}

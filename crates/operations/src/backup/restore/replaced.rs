@@ -1,0 +1,122 @@
+//! Stops the hub that a restore replaces.
+//!
+//! Deleting it is no fence, because other nodes learn of that late. A partition with a quorum commits a freeze. One
+//! without has its lineage ended, which cannot be undone and therefore waits until the new tables are staged.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use engine::catalog::HubView;
+use engine::catalog::backup::RestoreJob;
+use engine::id::{NodeId, PartitionId};
+use engine::partition::maintenance::{Barrier, Operation};
+use engine::recovery::Survivors;
+use futures_util::future::join_all;
+use node::layout::Layout;
+
+use crate::backup::{BackupError, BackupService, manage};
+
+/// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
+const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
+/// How long every node has to report its replicas.
+const EVIDENCE_WAIT: Duration = Duration::from_secs(6);
+
+/// The partitions of a hub that cannot commit, and the unreachable nodes that may hold their replicas.
+#[derive(Default)]
+struct Outage {
+    partitions: BTreeSet<PartitionId>,
+    lost: BTreeSet<NodeId>,
+}
+
+impl BackupService {
+    async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, BackupError> {
+        let statuses = (0..).map(PartitionId).zip(self.status(&view.name).await?.partitions);
+        let mut groups = Vec::from_iter(statuses.filter(|(_, it)| it.is_none()).map(|(it, _)| (view.id, it)));
+        if groups.is_empty() {
+            return Ok(Outage::default());
+        }
+        let collected = self.node.collect_evidence(&groups, EVIDENCE_WAIT).await;
+        // A replica that was not reported may complete a quorum.
+        groups.retain(|group| {
+            collected.unanswered.is_empty()
+                && !Survivors::new(layout.lineage(view, group.1), collected.of(*group), None).has_quorum()
+        });
+        let lost = &layout.possible_holders(groups.iter().copied()) - &collected.reported;
+        Ok(Outage { partitions: groups.into_iter().map(|group| group.1).collect(), lost })
+    }
+
+    /// Checks that the hub can be stopped. Returns a warning if that takes a fence.
+    pub(super) async fn check_replaceable(
+        &self,
+        view: &HubView,
+        layout: &Layout,
+    ) -> Result<Option<String>, BackupError> {
+        let (Outage { partitions, lost }, name) = (self.outage(view, layout).await?, &view.name);
+        let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(" ");
+        if partitions.is_empty() || !self.node.is_one_of_several() {
+            return Ok(None);
+        }
+        if !self.node.unfenceable(layout, &lost).is_empty() {
+            return Err(BackupError::Refused(format!(
+                "cannot replace {name:?}: unreachable nodes may still serve its partitions without a quorum; \
+                 run `outlast partition recover {name} {numbers}` first, or restore under another name with --as"
+            )));
+        }
+        Ok(Some(format!(
+            "Partitions without a quorum ({numbers}) are fenced. To use the replaced hub again, you must recover them."
+        )))
+    }
+
+    /// Commits an operation in every partition that has a quorum, and returns the others.
+    async fn maintain_available(
+        &self,
+        job: &RestoreJob,
+        operation: &Operation,
+    ) -> Result<(HubView, Outage), BackupError> {
+        let (view, hub) = self.node.current_hub(&job.hub.name).await?;
+        if view.id.0 != job.replaces {
+            return Err(BackupError::Refused(format!("another task hub has taken the name {:?}", view.name)));
+        }
+        let outage = self.outage(&view, &self.node.layout().await?).await?;
+        let available = hub.partition_ids().filter(|it| !outage.partitions.contains(it));
+        let asked: Vec<_> = available.map(|it| hub.ask_partition(it, operation.clone().into())).collect();
+        join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))?;
+        Ok((view, outage))
+    }
+
+    /// Freezes the partitions that have a quorum. Returns whether those are all.
+    pub(super) async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError> {
+        let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
+        if view.backup.is_enabled() && outage.partitions.is_empty() {
+            let (_, hub) = self.node.current_hub(&view.name).await?;
+            drop(
+                tokio::time::timeout(
+                    LAST_UPLOAD_WAIT,
+                    manage::archive_barrier(&view, &hub, Barrier::default()),
+                )
+                .await,
+            );
+        }
+        Ok(outage.partitions.is_empty())
+    }
+
+    /// Freezes the partitions that have regained a quorum since, and fences the rest.
+    pub(super) async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+        let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
+        if outage.partitions.is_empty() || !self.node.is_one_of_several() {
+            return Ok(());
+        }
+        let (recoveries, layout) = (self.node.recoveries().await?, self.node.layout().await?);
+        let next = layout.next_lineage(&view, &recoveries);
+        let lineages = outage.partitions.iter().map(|it| ((view.id, *it), next)).collect();
+        // The survivors are not sealed, so the fence must outlast their node leases too.
+        let holders = layout.possible_holders(outage.partitions.iter().map(|it| (view.id, *it)));
+        let fenced = self.node.fence(&lineages, &holders, &BTreeSet::new()).await;
+        fenced.map_err(|why| BackupError::Refused(why.to_string()))
+    }
+
+    /// Clears the freeze of an aborted restore. `hub thaw` clears it in a partition that has no quorum now.
+    pub(super) async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+        self.maintain_available(job, &Operation::Thaw(job.freeze_reason())).await.map(drop)
+    }
+}

@@ -1,0 +1,174 @@
+//! Verifies backups by restoring them into scratch files, and applies retention. The catalog leader does both daily.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::retention;
+use archive::stage::{Meter, stage_hub};
+use engine::catalog::HubView;
+use engine::partition::maintenance::{Barrier, Operation};
+use engine::partition::view;
+use runtime::observe::codes;
+
+use super::events::FeedReporter;
+use super::{BackupError, BackupService, RestorePoint, Selector};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How often the catalog leader reads the verification records.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// A failed or first verification is attempted this many times per `backup.verify_interval`.
+const RETRIES_PER_INTERVAL: u32 = 24;
+
+/// A restore point that was staged and checked.
+#[derive(Debug)]
+pub struct Verified {
+    /// The cut.
+    pub point: RestorePoint,
+    /// Orchestration instances in it.
+    pub instances: u64,
+}
+
+impl BackupService {
+    /// Stages a cut and checks checksums, state digests and message cursors.
+    ///
+    /// For the newest cut of a running hub it records the outcome, and requests a new snapshot if it finds damage.
+    pub async fn verify(&self, selector: &Selector, meter: Arc<Meter>) -> Result<Verified, BackupError> {
+        let outcome = self.stage_and_check(selector, meter).await;
+        let is_newest = selector.at.is_none() && selector.from.is_none() && selector.archive.is_none();
+        let verdict = match &outcome {
+            Ok(verified) => Ok(verified.point.cut.at),
+            Err(error @ BackupError::Archive(_)) => Err(error.record()),
+            Err(_) => return outcome,
+        };
+        if is_newest
+            && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
+            && let Ok(archive) = self.archive_of(&view)
+        {
+            if matches!(&outcome, Err(BackupError::Archive(error)) if error.is_damage()) {
+                // The next verification asks again if this fails.
+                drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
+            }
+            let recorded = archive.record_verification(self.now(), verdict).await;
+            self.verifications.send_replace(());
+            return outcome.and_then(|verified| Ok(recorded.map(|()| verified)?));
+        }
+        outcome
+    }
+
+    async fn stage_and_check(&self, selector: &Selector, meter: Arc<Meter>) -> Result<Verified, BackupError> {
+        let (point, scratch) = (self.restore_point(selector).await?, self.scratch());
+        let archive = point.archive.clone();
+        let work = async move || {
+            let (paths, mut instances) = (vec![scratch.path.clone(); point.cut.points.len()], 0);
+            stage_hub(
+                (&point.archive, &point.cut.points),
+                (&scratch.disk, &paths),
+                &meter,
+                async |_, table| {
+                    instances += table.view(view::counts)?.by_status.values().sum::<u64>();
+                    Ok(())
+                },
+            )
+            .await?;
+            Ok(Verified { point, instances })
+        };
+        self.staging(&archive, work).await
+    }
+
+    pub(super) async fn verify_regularly(&self) {
+        let mut feeds = BTreeMap::new();
+        let (mut verifications, mut failures, mut pruned) =
+            (self.verifications.subscribe(), BTreeMap::new(), BTreeMap::new());
+        loop {
+            let mut hubs = if self.node.leads_catalog() {
+                self.node.hubs().await.unwrap_or_default()
+            } else {
+                Vec::new()
+            };
+            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
+            failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
+            feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
+            for hub in &hubs {
+                let outcome = Box::pin(self.maintain(hub, pruned.entry(hub.id).or_default())).await;
+                if let Ok(cause) = &outcome
+                    && let Ok(open) = self.node.hub(&hub.name).await
+                {
+                    let problem = cause.clone().map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
+                    feeds
+                        .entry(hub.id)
+                        .or_insert_with(FeedReporter::of_verifier)
+                        .report(&self.node, &open, problem)
+                        .await;
+                }
+                match outcome {
+                    Ok(None) => drop(failures.remove(&hub.backup.archive)),
+                    Ok(Some(cause)) => {
+                        let reporter = failures
+                            .entry(hub.backup.archive.clone())
+                            .or_insert_with(|| self.node.metrics().backups.reporter(&hub.name));
+                        let code = &codes::BACKUP_VERIFY_FAILED;
+                        if reporter.report(None, Some((code, cause.clone()))) {
+                            tracing::error!(code = code.id, hub = hub.name, cause, "{}", code.title);
+                        }
+                    }
+                    // The archivers report a store that fails.
+                    Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
+                }
+            }
+            let pause = LOOK_EVERY.min(self.node.config().backup.verify_interval);
+            let _either = tokio::time::timeout(pause, verifications.changed()).await;
+        }
+    }
+
+    /// Verifies a hub if that is due, and prunes once after each verification. Returns why the last one failed.
+    async fn maintain(
+        &self,
+        hub: &HubView,
+        pruned: &mut engine::time::Timestamp,
+    ) -> Result<Option<String>, BackupError> {
+        let (archive, descriptor) = self.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
+        let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
+        let pause = if last.as_ref().is_some_and(|it| it.error.is_empty()) {
+            every
+        } else {
+            every / RETRIES_PER_INTERVAL
+        };
+        if self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into()) >= pause {
+            let selector = Selector { hub: hub.name.clone(), ..Selector::default() };
+            if let Err(error) = self.verify(&selector, Arc::default()).await {
+                return if matches!(error, BackupError::Hub(_)) {
+                    Err(error)
+                } else {
+                    Ok(Some(error.record()))
+                };
+            }
+            last = archive.verification().await?;
+        }
+        let Some(last) = last else { return Ok(None) };
+        // A restore pins the archive only while it stages, not while it waits for its founder.
+        let is_read = self
+            .node
+            .backups()
+            .await?
+            .restores
+            .iter()
+            .any(|job| job.is_running() && job.origin.archive == archive.id);
+        // A superseded archive belongs to the cluster that was restored from it.
+        if !is_read
+            && std::mem::replace(pruned, last.at.into()) != last.at.into()
+            && archive.superseded().await?.is_none()
+        {
+            match retention::prune(&archive, DAY * hub.backup.keep_days, self.now())
+                .await
+                .map_err(BackupError::from)
+            {
+                Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
+                Err(error) => {
+                    tracing::warn!(code = error.code().id, hub = hub.name, %error, "backup retention failed")
+                }
+            }
+        }
+        Ok(Some(last.error).filter(|error| !error.is_empty()))
+    }
+}

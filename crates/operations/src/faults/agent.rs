@@ -1,0 +1,188 @@
+//! Applies fault effects on this node, and undoes each when it expires or is stopped.
+//!
+//! Expiry needs neither the catalog nor the caller, because a fault may cut this node off from both.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::id::{HubId, NodeId, PartitionId};
+use futures_util::future::join_all;
+use node::Node;
+use node::cluster::restart::ClosedReplica;
+use node::faults::{ActiveFault, FaultEffect};
+use runtime::observe::codes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::hosting::{self, StopMode};
+
+const SERVICE: u32 = 190;
+/// Lets the confirmation leave before the process is replaced.
+const CRASH_DELAY: Duration = Duration::from_millis(500);
+const REPLY_WAIT: Duration = Duration::from_secs(3);
+/// Closing a replica waits for its last checkpoint.
+const INJECT_WAIT: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Call {
+    Status,
+    Inject(Box<api::Fault>, FaultEffect),
+    Stop(u64),
+}
+
+/// The reply to every call.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Status {
+    pub(super) enabled: bool,
+    pub(super) grpc: Vec<String>,
+    pub(super) active: Vec<api::Fault>,
+    /// Why the call failed.
+    pub(super) error: Option<String>,
+}
+
+/// `None` if the node does not reply.
+pub(super) async fn call(node: &Node, to: NodeId, call: Call) -> Option<Status> {
+    let wait = if matches!(call, Call::Inject(..)) { INJECT_WAIT } else { REPLY_WAIT };
+    let body = Bytes::from(serde_json::to_vec(&call).ok()?);
+    serde_json::from_slice(&timeout(wait, node.gateway().call_node(to, SERVICE, body)).await.ok()??).ok()
+}
+
+/// Answers [`call`]. Never returns.
+pub(super) async fn serve(node: &Arc<Node>, grpc: Vec<String>) {
+    let agent = &Agent { node, grpc, tasks: Mutex::default() };
+    node.gateway().serve_calls(SERVICE, |_, body| agent.handle(body)).await;
+}
+
+struct Agent<'a> {
+    node: &'a Arc<Node>,
+    grpc: Vec<String>,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+type Outcome = Result<(), String>;
+
+impl Agent<'_> {
+    async fn handle(&self, body: Bytes) -> Bytes {
+        let enabled = self.node.config().faults.enabled;
+        let error = match serde_json::from_slice::<Call>(&body) {
+            Ok(Call::Status) => None,
+            Ok(Call::Inject(..)) if !enabled => Some("it does not set faults.enabled".to_owned()),
+            Ok(Call::Inject(fault, effect)) => self
+                .spawn(*fault, effect)
+                .await
+                .map_or_else(|_| Some("it is shutting down".to_owned()), Result::err),
+            Ok(Call::Stop(id)) => {
+                set_active(self.node, id, None);
+                None
+            }
+            Err(why) => Some(format!("it runs another version: {why}")),
+        };
+        let active = self.node.faults.active().values().map(|it| it.fault.clone()).collect();
+        serde_json::to_vec(&Status { enabled, grpc: self.grpc.clone(), active, error })
+            .unwrap_or_default()
+            .into()
+    }
+
+    /// Starts the task that lives as long as the fault. The receiver yields once the fault is in effect.
+    fn spawn(&self, fault: api::Fault, effect: FaultEffect) -> oneshot::Receiver<Outcome> {
+        let ((applied, outcome), (keep, stopped)) = (oneshot::channel(), oneshot::channel());
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        while tasks.try_join_next().is_some() {}
+        set_active(
+            self.node,
+            fault.id,
+            Some(ActiveFault { fault: fault.clone(), effect: effect.clone(), _keep: keep }),
+        );
+        tasks.spawn(hold(Arc::clone(self.node), fault, effect, applied, stopped));
+        outcome
+    }
+}
+
+/// Adds or removes a fault, and severs exactly the links that the active ones name.
+fn set_active(node: &Node, id: u64, fault: Option<ActiveFault>) {
+    let (mut active, mut severed) = (node.faults.active(), BTreeSet::new());
+    active.remove(&id);
+    active.extend(fault.map(|it| (id, it)));
+    for fault in active.values() {
+        if let FaultEffect::Sever(peers) = &fault.effect {
+            severed.extend(peers.iter().copied().map(NodeId));
+        }
+    }
+    node.gateway().links().sever(severed);
+}
+
+async fn hold(
+    node: Arc<Node>,
+    fault: api::Fault,
+    effect: FaultEffect,
+    applied: oneshot::Sender<Outcome>,
+    stopped: oneshot::Receiver<()>,
+) {
+    let api::Fault { id, kind, target: subject, seconds, by, .. } = fault;
+    tracing::warn!(code = codes::FAULT_ACTIVE.id, id, kind, subject, seconds, by, "injecting a fault");
+    let (metrics, labels) = (&node.metrics().faults, vec![("kind", kind)]);
+    metrics.injected.get_or_create(&labels).inc();
+    metrics.active.get_or_create(&labels).inc();
+    let (duration, mut paused) =
+        (Duration::from_secs(seconds.min(api::FAULT_SECONDS_MAX).into()), Vec::new());
+    let expiry = timeout(duration, stopped);
+    let outcome = Box::pin(apply(&node, &effect, duration, &mut paused)).await;
+    let is_applied = outcome.is_ok();
+    drop(applied.send(outcome));
+    if effect == FaultEffect::Crash {
+        sleep(CRASH_DELAY).await;
+        node.faults.crash.notify_one();
+    } else if is_applied {
+        let _was_stopped = expiry.await.is_ok();
+    }
+    set_active(&node, id, None);
+    for replica in paused {
+        Box::pin(node.resume_replica(&replica)).await;
+    }
+    if let FaultEffect::Lead { hub, partitions } = effect {
+        for partition in partitions {
+            node.hold((HubId(hub), PartitionId(partition)), node.gateway().me(), Duration::ZERO);
+        }
+    }
+    metrics.active.get_or_create(&labels).dec();
+    tracing::info!(id, "an injected fault has ended");
+}
+
+async fn apply(
+    node: &Node,
+    effect: &FaultEffect,
+    duration: Duration,
+    paused: &mut Vec<ClosedReplica>,
+) -> Outcome {
+    let me = node.gateway().me();
+    match effect {
+        FaultEffect::Crash | FaultEffect::Sever(_) | FaultEffect::BlockArchive(_) => {}
+        FaultEffect::KillService(name) => {
+            if !hosting::restart(node, name, me, StopMode::Kill).await {
+                return Err("it runs no instance of the service".to_owned());
+            }
+        }
+        FaultEffect::Pause { hub, partitions, is_lost } => {
+            for partition in partitions {
+                let closed = node.pause_replica((HubId(*hub), PartitionId(*partition)), *is_lost).await;
+                paused
+                    .push(closed.map_err(|why| {
+                        format!("cannot pause its replica of partition {partition}: {why}")
+                    })?);
+            }
+        }
+        FaultEffect::Lead { hub, partitions } => {
+            let groups: Vec<_> = partitions.iter().map(|it| (HubId(*hub), PartitionId(*it))).collect();
+            let moves: Vec<_> = groups.iter().map(|group| node.move_leader(*group, me)).collect();
+            if join_all(moves).await.contains(&false) {
+                return Err("its replica did not become the leader in time".to_owned());
+            }
+            groups.into_iter().for_each(|group| node.hold(group, me, duration));
+        }
+    }
+    Ok(())
+}

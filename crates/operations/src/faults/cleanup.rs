@@ -1,0 +1,120 @@
+//! Ends abandoned drills, removes what ended drills leave behind, and exports their results as metrics.
+//!
+//! The catalog leader does this, so a killed client and a finished one are cleaned up by the same code.
+
+use std::time::Duration;
+
+use api::DrillKind;
+use engine::catalog::Command;
+use engine::catalog::backup::{ChangeLink, LinkStep};
+use engine::catalog::drills::{Drill, DrillState, DrillStep, Drills};
+use engine::time::Timestamp;
+use node::Node;
+use node::access::audited;
+use runtime::observe::codes;
+
+use super::{record, stop};
+use crate::admin::drills::last_failure;
+use crate::backup::{BackupError, BackupService};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// The caller's name in audit events.
+const CALLER: &str = "drill_cleanup";
+
+/// Polls only while a drill is not cleaned up. Never returns.
+pub(super) async fn run(service: &BackupService) {
+    let mut seen = 0;
+    loop {
+        seen = next_version(service.node(), seen).await;
+        while !Box::pin(round(service)).await {
+            seen = tokio::time::timeout(POLL_EVERY, next_version(service.node(), seen)).await.unwrap_or(seen);
+        }
+    }
+}
+
+async fn next_version(node: &Node, seen: u64) -> u64 {
+    let (mut known, mut commands) = (node.known(), node.catalog_commands());
+    loop {
+        let mut version = known.borrow_and_update().cluster_settings.drills_version;
+        if !node.is_one_of_several() {
+            version = Box::pin(node.cluster_settings()).await.map_or(seen, |it| it.drills_version);
+        }
+        if version != seen {
+            return version;
+        }
+        // The senders are fields of the node.
+        let _open = if node.is_one_of_several() { known.changed().await } else { commands.changed().await };
+    }
+}
+
+/// Returns whether nothing is left to do.
+async fn round(service: &BackupService) -> bool {
+    let node = service.node();
+    let Ok(all) = node.drills(None).await else { return false };
+    export(node, &all);
+    for drill in &all.drills {
+        if !drill.is_cleaned
+            && node.leads_catalog()
+            && let Err(why) = Box::pin(advance(service, &all, drill)).await
+        {
+            tracing::debug!(drill = drill.id, %why, "the cleanup of a drill is postponed");
+        }
+    }
+    all.drills.iter().all(|it| it.is_cleaned)
+}
+
+async fn advance(service: &BackupService, all: &Drills, drill: &Drill) -> Result<(), BackupError> {
+    let node = service.node();
+    if drill.is_abandoned(node.now()) {
+        record(node, DrillStep::Abandon(drill.id), CALLER).await?;
+    }
+    if drill.is_running() {
+        return Ok(());
+    }
+    for fault in &all.faults {
+        if fault.drill == drill.id && fault.is_active(node.now()) {
+            Box::pin(stop(node, fault.id, CALLER)).await?;
+        }
+    }
+    let backups = node.backups().await?;
+    // It would create the hub again.
+    if backups.restores.iter().any(|it| it.is_running() && drill.owns(&it.hub.name)) {
+        return Ok(());
+    }
+    for link in backups.links {
+        if drill.owns(&link.hub) {
+            let leave =
+                ChangeLink { hub: link.hub, reserved: link.reserved, step: Some(LinkStep::Leave(())) };
+            Box::pin(node.change_catalog(&drill.hub, audited(CALLER, Command::ChangeLink(leave)))).await?;
+        }
+    }
+    for hub in node.hubs().await? {
+        if drill.owns(&hub.name) {
+            Box::pin(node.delete_hub(&hub.name, CALLER)).await?;
+            Box::pin(node.remove_hub(&hub.name, CALLER)).await?;
+        }
+    }
+    if !drill.store.is_empty()
+        && let Err(error) = service.empty_location(&drill.store).await
+    {
+        tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
+    }
+    record(node, DrillStep::Cleaned(drill.id), CALLER).await.map(drop)
+}
+
+fn export(node: &Node, all: &Drills) {
+    let (metrics, interval) = (&node.metrics().faults, node.config().faults.drill_interval);
+    let seconds = |ms: Option<u32>| i64::from(ms.unwrap_or(0).div_ceil(1_000));
+    for kind in DrillKind::ALL.map(DrillKind::as_str) {
+        let labels = vec![("kind", kind.to_owned())];
+        metrics.drill_failed.get_or_create(&labels).set(i64::from(last_failure(all, kind).is_some()));
+        if let Some(passed) = all.last(kind, DrillState::Passed) {
+            metrics
+                .drill_due
+                .get_or_create(&labels)
+                .set(Timestamp::from(passed.updated).plus(interval).seconds());
+            metrics.drill_rto.get_or_create(&labels).set(seconds(passed.progress.rto_ms));
+            metrics.drill_rpo.get_or_create(&labels).set(seconds(passed.progress.rpo_ms));
+        }
+    }
+}

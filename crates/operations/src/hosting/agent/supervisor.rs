@@ -1,0 +1,238 @@
+//! The life cycle of one instance. A process has ended before its successor starts.
+//!
+//! ```text
+//! pending --> starting --> ready <--> unhealthy
+//! any     --(exit, failed probes, failed install)--> backoff  --> pending
+//! any     --(new version, restart, unassigned)-->    stopping --> pending, or gone
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{ServiceInstance, ServiceInstanceState as State};
+use engine::catalog::services::{Definition, ServiceVersion};
+use node::Node;
+use runtime::observe::{codes, rfc3339};
+use tokio::sync::watch;
+
+use super::environment::{self, Prepared};
+use super::output::Output;
+use super::process::Process;
+use super::workspace::Workspace;
+use super::{Agent, StopMode, probe};
+use crate::hosting::LAST_OUTPUT;
+
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// An instance that stays ready this long has recovered, and its backoff starts over.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Without a probe, a process is ready once it has run this long.
+const READY_AFTER: Duration = Duration::from_secs(1);
+const STARTUP_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Consecutive failed probes that cause a restart.
+const PROBE_FAILURES_MAX: u32 = 3;
+
+/// What should run. Every notification stops the current process.
+#[derive(Debug, Default)]
+struct Desired {
+    version: Option<ServiceVersion>,
+    stop: StopMode,
+}
+
+/// The state that the agent shares with a supervisor.
+#[derive(Debug)]
+pub(super) struct Instance {
+    service: String,
+    desired: watch::Sender<Desired>,
+    /// `None` while nothing is assigned or running.
+    status: watch::Sender<Option<ServiceInstance>>,
+    pub(super) output: Arc<Output>,
+}
+
+impl Instance {
+    pub(super) fn new(service: &str, node: &Node) -> Self {
+        let output = Arc::new(Output::new(service, Arc::clone(node.metrics()), node.clock().wall()));
+        Self {
+            service: service.to_owned(),
+            desired: watch::Sender::default(),
+            status: watch::Sender::default(),
+            output,
+        }
+    }
+
+    pub(super) fn assign(&self, version: Option<&ServiceVersion>) {
+        if self.desired.borrow().version.as_ref() != version {
+            self.desired.send_replace(Desired { version: version.cloned(), stop: StopMode::Graceful });
+        }
+    }
+
+    /// Also skips any backoff. False if the instance is not assigned.
+    pub(super) fn restart(&self, stop: StopMode) -> bool {
+        self.status.send_modify(|status| status.iter_mut().for_each(|it| it.state = State::Stopping));
+        self.desired.send_if_modified(|desired| {
+            desired.stop = stop;
+            desired.version.is_some()
+        })
+    }
+
+    pub(super) fn status(&self) -> Option<ServiceInstance> {
+        self.status.borrow().clone()
+    }
+
+    pub(super) async fn until_stopped(&self) {
+        drop(self.status.subscribe().wait_for(Option::is_none).await);
+    }
+}
+
+pub(super) async fn run(agent: Arc<Agent>, instance: Arc<Instance>) {
+    let (mut desired, mut previous) = (instance.desired.subscribe(), None);
+    let workspace = Workspace::of(agent.node.config(), &instance.service);
+    loop {
+        let version = desired.borrow_and_update().version.clone();
+        if previous.is_some() && !agent.is_shutting_down() {
+            // The previous version stays installed, so that a rollback needs no download.
+            let kept: Vec<&ServiceVersion> =
+                version.iter().chain(version.as_ref().and(previous.as_ref())).collect();
+            workspace.prune(&kept).await;
+        }
+        if let Some(version) = &version {
+            let status = ServiceInstance { version: version.number, ..ServiceInstance::default() };
+            let mut supervisor =
+                Supervisor { agent: &agent, instance: &instance, status, backoff: BACKOFF_MIN };
+            Box::pin(supervisor.keep_running(version, &mut desired)).await;
+        } else {
+            instance.status.send_replace(None);
+            agent.node.metrics().hosting.remove(&instance.service);
+            let _open = desired.changed().await;
+        }
+        previous = version;
+    }
+}
+
+/// Supervises one version.
+struct Supervisor<'a> {
+    agent: &'a Agent,
+    instance: &'a Instance,
+    status: ServiceInstance,
+    backoff: Duration,
+}
+
+impl Supervisor<'_> {
+    /// Returns once the version is no longer desired and its process has ended.
+    async fn keep_running(&mut self, version: &ServiceVersion, desired: &mut watch::Receiver<Desired>) {
+        while desired.borrow_and_update().version.as_ref() == Some(version) {
+            self.publish(State::Pending);
+            let outcome = self.run_once(version, desired).await;
+            (self.status.pid, self.status.address, self.status.started_at) = (None, None, None);
+            let Err(why) = outcome else { continue };
+            let service = self.instance.service.as_str();
+            let cause = why.split(LAST_OUTPUT).next().unwrap_or_default();
+            tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, backoff = ?self.backoff, "a service instance failed");
+            self.agent.node.metrics().hosting.count_failure(service);
+            self.status.restarts = self.status.restarts.saturating_add(1);
+            self.publish_failure(State::Backoff, why);
+            drop(tokio::time::timeout(self.backoff, desired.changed()).await);
+            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// `Ok` if the process was stopped on request.
+    async fn run_once(
+        &mut self,
+        version: &ServiceVersion,
+        desired: &mut watch::Receiver<Desired>,
+    ) -> Result<(), String> {
+        let (agent, instance) = (self.agent, self.instance);
+        let prepared = tokio::select! {
+            biased;
+            _changed = desired.changed() => return Ok(()),
+            prepared = Box::pin(environment::prepare(agent, &instance.service, version)) => prepared,
+        };
+        let prepared = prepared.inspect_err(|why| self.note(why))?;
+        self.note(&format!("starting version {}", version.number));
+        let output_start = instance.output.read(None, 0).next;
+        let started = Process::start(&prepared.launch, Some(Arc::clone(&instance.output))).await;
+        let mut process = started.inspect_err(|why| self.note(why))?;
+        self.status.pid = Some(process.pid());
+        self.status.address = Some(prepared.address.clone());
+        self.status.started_at = Some(self.timestamp());
+        self.publish(State::Starting);
+        let failure = tokio::select! {
+            biased;
+            _changed = desired.changed() => None,
+            exit = process.wait() => Some(exit.to_string()),
+            why = self.watch_health(&version.definition, &prepared) => Some(why),
+        };
+        self.publish(State::Stopping);
+        let mode = if failure.is_some() { StopMode::Graceful } else { desired.borrow().stop };
+        let exit = process.stop(mode).await;
+        let Some(why) = failure else {
+            self.note(&format!("stopped on request: {exit}"));
+            return Ok(());
+        };
+        let excerpt = instance.output.excerpt(output_start);
+        self.note(&why);
+        Err(if excerpt.is_empty() { why } else { format!("{why}{LAST_OUTPUT}{excerpt}") })
+    }
+
+    /// Publishes readiness. Returns only when the process must be restarted, with the reason.
+    async fn watch_health(&mut self, definition: &Definition, prepared: &Prepared) -> String {
+        let Some(check) = &definition.probe else {
+            tokio::time::sleep(READY_AFTER).await;
+            self.publish_ready(Duration::ZERO);
+            tokio::time::sleep(STABLE_AFTER).await;
+            self.publish_ready(STABLE_AFTER);
+            return std::future::pending().await;
+        };
+        let clock = Arc::clone(&self.agent.node.platform().clock);
+        let (started, timeout) = (clock.monotonic(), Duration::from_millis(definition.start_timeout_ms));
+        while let Err(why) = probe::run(check, prepared).await {
+            if clock.monotonic() >= started + timeout {
+                return format!("not ready within {timeout:?}: {why}");
+            }
+            tokio::time::sleep(STARTUP_PROBE_INTERVAL).await;
+        }
+        self.publish_ready(Duration::ZERO);
+        let (mut ready_since, mut failures) = (clock.monotonic(), 0);
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            let Err(why) = probe::run(check, prepared).await else {
+                failures = 0;
+                self.publish_ready(clock.monotonic().saturating_sub(ready_since));
+                continue;
+            };
+            (ready_since, failures) = (clock.monotonic(), failures + 1);
+            if failures == PROBE_FAILURES_MAX {
+                return why;
+            }
+            self.publish_failure(State::Unhealthy, why);
+        }
+    }
+
+    fn publish_ready(&mut self, ready_for: Duration) {
+        if ready_for >= STABLE_AFTER {
+            (self.status.failing, self.backoff) = (false, BACKOFF_MIN);
+        }
+        self.publish(State::Ready);
+    }
+
+    fn publish_failure(&mut self, state: State, why: String) {
+        (self.status.failing, self.status.last_failure) = (true, Some(why));
+        self.publish(state);
+    }
+
+    fn publish(&mut self, state: State) {
+        self.status.state = state;
+        self.agent.node.metrics().hosting.set_ready(&self.instance.service, state == State::Ready);
+        self.instance.status.send_replace(Some(self.status.clone()));
+    }
+
+    fn timestamp(&self) -> String {
+        rfc3339::since_1970(self.agent.node.clock().wall())
+    }
+
+    fn note(&self, text: &str) {
+        self.instance.output.note(&format!("{} {text}", self.timestamp()));
+    }
+}

@@ -1,0 +1,130 @@
+//! Calls to the agents of the nodes. They need no quorum. Messages are JSON, and new fields must be optional.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::{SCHEMA, ServiceInstance, ServiceLogLine, ServiceLogQuery, ServiceLogs};
+use bytes::Bytes;
+use engine::catalog::NodeView;
+use engine::catalog::services::Service;
+use engine::id::NodeId;
+use futures_util::future::join_all;
+use node::Node;
+use runtime::observe::codes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::agent::output::Page;
+use super::{Agent, ServiceError, find_host};
+
+const HOSTING_CALLS: u32 = 140;
+/// Short enough for `outlast status`.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1_500);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const TAIL_DEFAULT: u16 = 100;
+
+/// How a process is stopped.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopMode {
+    /// SIGTERM, then SIGKILL after the service's stop timeout.
+    #[default]
+    Graceful,
+    /// SIGKILL at once.
+    Kill,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Report,
+    Restart { service: String, mode: StopMode },
+    Logs { service: String, after: Option<u64>, tail: u16 },
+}
+
+/// What a node runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HostReport {
+    pub(super) enabled: bool,
+    /// By service name.
+    pub(super) instances: BTreeMap<String, ServiceInstance>,
+}
+
+/// A node and its report, unless it did not respond.
+pub(super) struct SurveyedHost {
+    pub(super) view: NodeView,
+    pub(super) report: Option<HostReport>,
+}
+
+pub(super) async fn serve(agent: &Agent) {
+    let handle = |_from: NodeId, body: Bytes| {
+        let reply = serde_json::from_slice::<Call>(&body).and_then(|call| match call {
+            Call::Report => serde_json::to_vec(&agent.report()),
+            Call::Restart { service, mode } => serde_json::to_vec(&agent.restart(&service, mode)),
+            Call::Logs { service, after, tail } => {
+                serde_json::to_vec(&agent.output(&service, after, tail.into()))
+            }
+        });
+        std::future::ready(Bytes::from(reply.unwrap_or_default()))
+    };
+    agent.node.gateway().serve_calls(HOSTING_CALLS, handle).await;
+}
+
+async fn call<T: DeserializeOwned>(node: &Node, to: NodeId, call: Call) -> Option<T> {
+    let timeout = if matches!(call, Call::Report) { REPORT_TIMEOUT } else { CALL_TIMEOUT };
+    let reply = node.gateway().call_node(to, HOSTING_CALLS, serde_json::to_vec(&call).ok()?.into());
+    serde_json::from_slice(&tokio::time::timeout(timeout, reply).await.ok()??).ok()
+}
+
+/// Asks all nodes for their reports.
+pub(super) async fn survey(node: &Node) -> Vec<SurveyedHost> {
+    let ask = |view: NodeView| async move {
+        SurveyedHost { report: call(node, view.id, Call::Report).await, view }
+    };
+    join_all(node.service_hosts().into_iter().map(ask)).await
+}
+
+/// Restarts a node's instance, without waiting for it. False if the node has none or does not respond.
+pub async fn restart(node: &Node, service: &str, on: NodeId, mode: StopMode) -> bool {
+    call(node, on, Call::Restart { service: service.to_owned(), mode }).await.unwrap_or(false)
+}
+
+/// Collects a service's recent output, also from nodes that no longer run it.
+pub async fn logs(
+    node: &Node,
+    service: &Service,
+    query: &ServiceLogQuery,
+) -> Result<ServiceLogs, ServiceError> {
+    let invalid =
+        || ServiceError::Rejected(&codes::CURSOR_INVALID, "the cursor is not from this operation".to_owned());
+    let mut offsets = parse_cursor(query.cursor.as_deref().unwrap_or_default()).ok_or_else(invalid)?;
+    let hosts = match &query.node {
+        Some(name) => vec![find_host(node, name)?],
+        None => node.service_hosts(),
+    };
+    let mut calls = Vec::new();
+    for host in &hosts {
+        let (after, tail) = (offsets.get(&host.id.0).copied(), query.tail.unwrap_or(TAIL_DEFAULT));
+        calls.push(call::<Page>(node, host.id, Call::Logs { service: service.name.clone(), after, tail }));
+    }
+    let pages = join_all(calls).await;
+    let mut logs = ServiceLogs { schema: SCHEMA, ..ServiceLogs::default() };
+    for (host, page) in hosts.into_iter().zip(pages) {
+        if let Some(page) = page {
+            offsets.insert(host.id.0, page.next);
+            logs.lines
+                .extend(page.lines.into_iter().map(|text| ServiceLogLine { node: host.name.clone(), text }));
+        } else if query.node.is_some() || service.version_on(host.id).is_some() {
+            logs.unreachable.push(host.name);
+        }
+    }
+    logs.next = offsets.iter().map(|(node, offset)| format!("{node}-{offset}")).collect::<Vec<_>>().join(".");
+    Ok(logs)
+}
+
+/// Output offsets by node id.
+fn parse_cursor(cursor: &str) -> Option<BTreeMap<u64, u64>> {
+    let entry = |part: &str| -> Option<(u64, u64)> {
+        let (node, offset) = part.split_once('-')?;
+        Some((node.parse().ok()?, offset.parse().ok()?))
+    };
+    cursor.split_terminator('.').map(entry).collect()
+}

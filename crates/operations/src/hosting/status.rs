@@ -1,0 +1,190 @@
+//! Combines the catalog's desired state with the nodes' reports, for the API and for health.
+
+use std::time::Duration;
+
+use api::{HealthState, SCHEMA, ServiceInstance, ServiceInstanceState as State, Warning};
+use engine::catalog::NodeView;
+use engine::catalog::health::{Finding, Health, Kind, Subject};
+use engine::catalog::services::Service;
+use engine::catalog::services::placement::exclusion;
+use node::Node;
+use node::layout::Layout;
+use peers::fail_fast;
+use runtime::config::Config;
+use runtime::observe::codes;
+
+use super::calls::{SurveyedHost, survey};
+use super::{ServiceError, definition};
+use crate::admin::AdminError;
+use crate::admin::convert::time;
+use crate::admin::lookup::find_node;
+use crate::admin::warnings::warning;
+
+/// Longer than an election. After it, reads use this node's copy of the services.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+async fn read_soon(node: &Node) -> Option<Vec<Service>> {
+    let read = fail_fast::around(Duration::ZERO, node.services());
+    tokio::time::timeout(CATALOG_TIMEOUT, read).await.ok()?.ok()
+}
+
+/// All services, also without the catalog.
+pub async fn list(node: &Node) -> Vec<api::Service> {
+    let services = read_soon(node).await.unwrap_or_else(|| node.known_services.borrow().clone());
+    describe_all(node, &services).await
+}
+
+/// A service, also without the catalog. Only the catalog can tell that there is none.
+pub async fn find(node: &Node, name: &str) -> Result<Service, ServiceError> {
+    let cached = node.known_services.borrow().iter().find(|it| it.name == name).cloned();
+    let services = match cached {
+        Some(cached) => read_soon(node).await.unwrap_or_else(|| vec![cached]),
+        None => node.services().await?,
+    };
+    services.into_iter().find(|it| it.name == name).ok_or_else(|| ServiceError::not_found(name))
+}
+
+/// A node by id or name, without the catalog.
+pub fn find_host(node: &Node, name: &str) -> Result<NodeView, AdminError> {
+    find_node(&Layout { nodes: node.service_hosts(), ..Layout::default() }, name).cloned()
+}
+
+/// The state of each of a service's assignments.
+pub async fn instances(node: &Node, service: &Service) -> Vec<ServiceInstance> {
+    survey(node).await.iter().filter_map(|host| assigned_instance(service, host)).collect()
+}
+
+/// A service with its instances and warnings.
+pub async fn describe(node: &Node, service: &Service) -> api::Service {
+    let mut described = summarize(service, &survey(node).await);
+    // Advice about the configuration, which does not affect health.
+    if service.instances == 1 && service.deleted.is_none() {
+        let detail = format!(
+            "service {}: with one instance, it is unavailable while that restarts or moves",
+            service.name
+        );
+        described.warnings.push(warning(&codes::SERVICE_SINGLE_INSTANCE, detail));
+    }
+    described
+}
+
+async fn describe_all(node: &Node, services: &[Service]) -> Vec<api::Service> {
+    let hosts = if services.is_empty() { Vec::new() } else { survey(node).await };
+    services.iter().map(|service| summarize(service, &hosts)).collect()
+}
+
+async fn describe_active(node: &Node) -> Vec<api::Service> {
+    let mut services = node.known_services.borrow().clone();
+    services.retain(|it| it.deleted.is_none());
+    describe_all(node, &services).await
+}
+
+/// The warnings of all services, for `outlast status`.
+pub async fn warnings(node: &Node) -> Vec<Warning> {
+    describe_active(node).await.into_iter().flat_map(|service| service.warnings).collect()
+}
+
+/// Findings about the cluster, with the property `service/NAME`.
+pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
+    let mut findings = Vec::new();
+    for service in describe_active(node).await {
+        let health = if service.health == HealthState::Error { Health::Error } else { Health::Warning };
+        for Warning { detail, .. } in service.warnings {
+            findings.push((
+                Kind::Cluster.into(),
+                Finding::own(&format!("service/{}", service.name), health, detail),
+            ));
+        }
+    }
+    findings
+}
+
+/// The notice for a node with `hosting.allow_same_user`.
+pub fn isolation_notice(config: &Config) -> Option<Warning> {
+    let detail = "hosting.allow_same_user is set, so services are not isolated from this node";
+    (config.hosting.enabled && config.hosting.allow_same_user)
+        .then(|| warning(&codes::HOSTING_NOT_ISOLATED, detail.to_owned()))
+}
+
+fn reported_instance(service: &Service, host: &SurveyedHost) -> Option<ServiceInstance> {
+    let reported = host.report.as_ref()?.instances.get(&service.name)?;
+    Some(ServiceInstance { node: host.view.name.clone(), node_id: host.view.id.0, ..reported.clone() })
+}
+
+fn assigned_instance(service: &Service, host: &SurveyedHost) -> Option<ServiceInstance> {
+    let desired_version = service.version_on(host.view.id)?.number;
+    let instance = reported_instance(service, host).unwrap_or_else(|| ServiceInstance {
+        node: host.view.name.clone(),
+        node_id: host.view.id.0,
+        state: if host.report.is_some() { State::Pending } else { State::Unknown },
+        ..ServiceInstance::default()
+    });
+    Some(ServiceInstance { desired_version, ..instance })
+}
+
+/// Why a node cannot have an instance, if it cannot.
+fn obstacle(service: &Service, host: &SurveyedHost) -> Option<String> {
+    let why = exclusion(service, &host.view).or(match &host.report {
+        Some(report) => (!report.enabled).then_some("has hosting disabled"),
+        None => service.version_on(host.view.id).is_none().then_some("is unreachable"),
+    })?;
+    Some(format!("; {} {why}", host.view.name))
+}
+
+fn instance_warning(service: &str, instance: &ServiceInstance) -> Option<Warning> {
+    let ServiceInstance { node, restarts, .. } = instance;
+    if instance.state == State::Unknown {
+        return Some(warning(
+            &codes::SERVICE_SHORT,
+            format!("service {service}: node {node} does not respond"),
+        ));
+    }
+    let why = instance.last_failure.as_ref().filter(|_| instance.failing)?;
+    Some(warning(
+        &codes::SERVICE_FAILING,
+        format!("service {service} on {node} (restarts: {restarts}): {why}"),
+    ))
+}
+
+fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
+    let name = &service.name;
+    let mut instances: Vec<_> = hosts.iter().filter_map(|host| assigned_instance(service, host)).collect();
+    let mut warnings: Vec<_> = instances.iter().filter_map(|it| instance_warning(name, it)).collect();
+    let obstacles: Vec<_> = hosts.iter().filter_map(|host| obstacle(service, host)).collect();
+    let eligible = hosts.len() - obstacles.len();
+    let desired = if service.deleted.is_some() {
+        0
+    } else {
+        usize::try_from(service.instances).unwrap_or(eligible.max(1))
+    };
+    if eligible < desired {
+        let detail =
+            format!("service {name}: too few eligible nodes, {eligible} of {desired}{}", obstacles.concat());
+        warnings.push(warning(&codes::SERVICE_SHORT, detail));
+    }
+    let ready = instances.iter().filter(|it| it.state == State::Ready).count();
+    let health = if warnings.is_empty() {
+        HealthState::Ok
+    } else if ready == 0 && instances.iter().any(|it| it.failing) {
+        HealthState::Error
+    } else {
+        HealthState::Warning
+    };
+    let unassigned = hosts.iter().filter(|host| service.version_on(host.view.id).is_none());
+    let leaving = unassigned.filter_map(|host| reported_instance(service, host));
+    instances.extend(leaving.map(|it| ServiceInstance { state: State::Stopping, ..it }));
+    api::Service {
+        schema: SCHEMA,
+        name: name.clone(),
+        health,
+        instance_count: service.instances,
+        desired,
+        ready,
+        labels: service.labels.clone(),
+        version: service.current,
+        versions: service.versions.iter().map(definition::describe).collect(),
+        instances,
+        warnings,
+        deleted_at: service.deleted.map(|at| time(at.into())),
+    }
+}

@@ -1,0 +1,289 @@
+//! Turns the survivors' reports into a plan: the new catalog, with a recovery job for each hub that needs one.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use archive::objects::ClusterRecovery;
+use control::Layout;
+use engine::catalog::recovery::{Founded, RecoveryJob, Trigger, recoveries};
+use engine::catalog::refound::{self, LINEAGE_LEAP, Refounding};
+use engine::catalog::{self, CATALOG, Command, EDITION, Lease, NodeState, NodeView, RecordAuditEvent};
+use engine::id::{LogId, NodeId};
+use engine::recovery::Loss;
+use engine::time::Timestamp;
+use node::Platform;
+use node::access::audited;
+use node::cluster::catalog_cache::CacheFile;
+use partition::messages::QueryResult;
+use peers::Refusal;
+use peers::identity::{ClusterId, ca_rotation};
+use runtime::observe::{codes, rfc3339};
+
+use super::catalog::{Catalog, unusable};
+use super::document::Binary;
+use super::merged::Merged;
+use super::partitions::{JobPlanner, outcome};
+use super::{DeadNode, Plan, Report, Summary, roster};
+
+/// The actor in the audit log. Access to the disks takes the place of a credential.
+const BY: &str = "cluster-recover";
+/// The dead nodes may have seen later terms.
+const TERM_LEAP: u64 = 65_536;
+/// The lost catalog may have begun later recoveries.
+const JOB_LEAP: u32 = 100;
+
+/// The operator's choices.
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    /// Names of the nodes that can never run again.
+    pub dead: Vec<String>,
+    /// Names of the hubs to remove instead of recovering them.
+    pub abandon: Vec<String>,
+    /// Thaw recovered partitions without waiting for `replicas_min` voters.
+    pub accept_single_copy: bool,
+}
+
+/// Plans a recovery from the reports of all survivors. Touches neither disk nor network.
+pub fn plan(reports: &[Report], request: &Request, platform: &Platform) -> Result<Plan, Refusal> {
+    let cluster = roster::cluster(reports)?;
+    let (mut catalog, old) = Merged::of(reports)?;
+    if old.has_quorum {
+        let names = Vec::from_iter(reports.iter().map(|it| it.name.as_str())).join(", ");
+        return Err(Refusal::new(
+            &codes::CLUSTER_HAS_QUORUM,
+            format!("the catalog still has a quorum on {names}"),
+        ));
+    }
+    let dead = roster::dead(&old.layout, reports, &request.dead)?;
+    if let Some(name) =
+        request.abandon.iter().find(|name| old.layout.hubs.iter().all(|hub| hub.name != **name))
+    {
+        return Err(Refusal::new(
+            &codes::PARAMETER_INVALID,
+            format!("cannot abandon {name:?}: no such task hub"),
+        ));
+    }
+    let candidates =
+        reports.iter().filter_map(|it| old.layout.node(NodeId(it.node))).filter(|it| !it.witness);
+    let is_chosen = |node: &NodeView| old.selected.as_ref().is_some_and(|it| it.founder == node.id.0);
+    let founder =
+        candidates.max_by_key(|it| (it.state == NodeState::Active, is_chosen(it))).ok_or_else(|| {
+            Refusal::new(
+                &codes::SURVIVORS_INSUFFICIENT,
+                "only a witness survives, and a witness stores no task hub data",
+            )
+        })?;
+    let (id, now) = (format!("{:016x}", platform.entropy.next_u64()), platform.clock.wall());
+    let planner = Planner { id, now, cluster, reports, request, old: &old, dead, founder };
+    let jobs = planner.jobs(&mut catalog)?;
+    let position = planner.found(&mut catalog, &jobs)?;
+    planner.finish(catalog, &jobs, position)
+}
+
+struct Planner<'a> {
+    id: String,
+    now: Duration,
+    cluster: ClusterId,
+    reports: &'a [Report],
+    request: &'a Request,
+    old: &'a Merged,
+    dead: Vec<DeadNode>,
+    founder: &'a NodeView,
+}
+
+impl Planner<'_> {
+    fn lineage(&self) -> u64 {
+        self.old.lineage.0 + LINEAGE_LEAP
+    }
+
+    fn survivors(&self) -> Vec<u64> {
+        self.reports.iter().map(|it| it.node).collect()
+    }
+
+    fn dead_names(&self) -> Vec<String> {
+        self.dead.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// Survivors can reach each other and admit new nodes only with one CA, whose key one of them has.
+    fn replaces_ca(&self) -> bool {
+        let issuer = self.reports.iter().find(|it| it.has_ca_key && it.ca.is_some());
+        issuer.is_none_or(|issuer| self.reports.iter().any(|it| it.ca != issuer.ca))
+    }
+
+    fn jobs(&self, catalog: &mut Catalog) -> Result<Vec<RecoveryJob>, Refusal> {
+        let earlier = catalog.run(|rows| recoveries(rows))?;
+        let template = RecoveryJob {
+            id: earlier.last().map_or(0, |job| job.id) + JOB_LEAP,
+            plan: self.id.clone(),
+            by: BY.to_owned(),
+            trigger: Trigger::Offline.into(),
+            survivors: self.survivors(),
+            lost_nodes: self.dead_names(),
+            dead: self.dead.iter().map(|it| it.node).collect(),
+            accept_single_copy: self.request.accept_single_copy,
+            ..RecoveryJob::default()
+        };
+        let Merged { layout, fences, .. } = self.old;
+        let planner =
+            JobPlanner { reports: self.reports, layout, fences, earlier, founder: self.founder.id, template };
+        let hubs = layout.hubs.iter().filter(|hub| !self.request.abandon.contains(&hub.name));
+        hubs.filter_map(|hub| planner.job(hub).transpose()).collect()
+    }
+
+    /// Applies the first entry of the new lineage, and returns its position.
+    fn found(&self, catalog: &mut Catalog, jobs: &[RecoveryJob]) -> Result<LogId, Refusal> {
+        let (term, index) = self.old.selected.as_ref().map_or((0, 0), |it| (it.term, it.last.index));
+        let position = LogId { term: term + TERM_LEAP, index: index + 1 };
+        // An empty learner rejects a leader whose term is further ahead.
+        u32::try_from(position.term).map_err(|_| unusable(format!("Raft term {term} is too high")))?;
+        let replicas = self.reports.iter().flat_map(|it| &it.replicas);
+        let leases: BTreeSet<_> = replicas.filter_map(|it| Some((it.group().0, it.lease.clone()?))).collect();
+        let refounding = Refounding {
+            plan: &self.id,
+            founder: self.founder,
+            founded: Founded { lineage: self.lineage(), index: position.index },
+            survivors: self.survivors().into_iter().map(NodeId).collect(),
+            stored: &self.old.stored,
+            fences: &self.old.fences,
+            // Ascending, so each hub ends with its highest epoch.
+            leases: leases.into_iter().collect(),
+            abandoned: &self.request.abandon,
+        };
+        catalog.run(|rows| refound::found(rows, &refounding))?;
+        let event = |verb: &str, on: &str, detail: &str| {
+            let (verb, on, detail) =
+                (verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
+            Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail })
+        };
+        let detail = format!(
+            " lineage {} on {} dead {}",
+            self.lineage(),
+            self.founder.name,
+            self.dead_names().join(",")
+        );
+        let commands = std::iter::once(event("recover-cluster", "cluster", &detail))
+            .chain(self.request.abandon.iter().map(|hub| event("abandon-hub", hub, "")))
+            .chain(jobs.iter().cloned().map(Box::new).map(Command::BeginRecovery));
+        for command in commands {
+            catalog.execute(position, Timestamp::ZERO.plus(self.now), audited(BY, command))?;
+        }
+        Ok(position)
+    }
+
+    fn finish(&self, mut catalog: Catalog, jobs: &[RecoveryJob], position: LogId) -> Result<Plan, Refusal> {
+        let layout = Layout { heard_at: self.now, ..catalog.layout()? };
+        let partitions = jobs.iter().flat_map(|job| job.partitions.iter().map(move |part| (job, part)));
+        let recovered =
+            partitions.clone().map(|(job, it)| (job.hub, it.partition)).chain([(CATALOG.0, 0)]).collect();
+        let outcomes = partitions
+            .map(|(job, it)| outcome(format!("{}/{}", job.name, it.partition), &it.selected, self.reports));
+        let is_live =
+            |job: &&RecoveryJob| layout.hubs.iter().any(|hub| hub.id.0 == job.hub && hub.deleted.is_none());
+        let undecided = jobs.iter().filter(is_live).filter(|job| job.loss() != Loss::Impossible);
+        let summary = Summary {
+            id: self.id.clone(),
+            cluster: self.cluster.to_string(),
+            created_at: rfc3339::since_1970(self.now),
+            survivors: self.reports.iter().map(|it| it.name.clone()).collect(),
+            founder: self.founder.name.clone(),
+            dead: self.dead.clone(),
+            replaces_ca: self.replaces_ca(),
+            groups: std::iter::once(self.old.outcome(self.reports)).chain(outcomes).collect(),
+            decisions: undecided.map(|job| job.name.clone()).collect(),
+            merged: self.old.changes.clone(),
+            warnings: self.warnings(&layout, jobs, &catalog.run(|rows| catalog::leases(rows))?),
+        };
+        let receipt = ClusterRecovery {
+            plan: self.id.clone(),
+            lineage: self.lineage(),
+            at: Timestamp::ZERO.plus(self.now).into(),
+            survivors: self.survivors(),
+            last_node: layout.cluster_settings.last_node,
+            backup_cluster: catalog.run(|rows| catalog::backup::backups(rows))?.cluster,
+            audit_number: layout.cluster_settings.audit_head.map_or(0, |last| last.number),
+        };
+        let credentials = QueryResult::Credentials(catalog.run(|rows| catalog::credentials(rows))?);
+        Ok(Plan {
+            summary,
+            fingerprints: self.reports.iter().map(|it| (it.node, it.fingerprint(&recovered))).collect(),
+            recovered,
+            catalog: Binary(catalog.finish()?),
+            position: Binary(position.into()),
+            layout: Binary(CacheFile::of(&layout)),
+            credentials: Binary(CacheFile::of_answers([credentials], self.now)),
+            old_cas: self.reports.iter().filter_map(|it| it.ca.clone()).collect(),
+            new_ca: self.replaces_ca().then(|| ca_rotation::make_for(self.cluster, self.now)).transpose()?,
+            receipt: Binary(receipt),
+        })
+    }
+
+    fn warnings(&self, new: &Layout, jobs: &[RecoveryJob], leases: &[Lease]) -> Vec<String> {
+        let (edition, founder) = (self.old.layout.cluster_settings.edition(), &self.founder.name);
+        let mut warnings = Vec::new();
+        let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
+        warn(
+            !self.dead.is_empty(),
+            "the dead nodes must never run again: together they could accept writes that this cluster never sees",
+        );
+        warn(
+            true,
+            "the latest admin changes may be lost, including revocations: review `outlast credential list` afterwards",
+        );
+        warn(
+            edition < EDITION,
+            &format!(
+                "the cluster version rises from {edition} to {EDITION}, which ends rollback to the previous release"
+            ),
+        );
+        warn(
+            self.replaces_ca(),
+            &format!(
+                "the survivors have no usable CA key: they get a new CA, whose key stays on {founder}, and all join tokens end"
+            ),
+        );
+        warn(
+            jobs.iter().any(|job| job.loss() != Loss::Impossible),
+            "partitions with possible or certain data loss stay frozen until `outlast recovery decide`",
+        );
+        warn(
+            !jobs.is_empty(),
+            match self.request.accept_single_copy {
+                true => "recovered partitions accept writes on a single copy until they are replicated again",
+                false => {
+                    "recovered partitions stay frozen until they have their minimum of replicas, which usually takes three nodes: join new ones, or plan with --accept-single-copy"
+                }
+            },
+        );
+        warn(
+            new.hubs.iter().any(|hub| hub.backup.is_enabled()),
+            "a record in the backup store will stop the dead nodes, so never rehearse with access to that store",
+        );
+        for hub in new.hubs.iter().filter(|hub| hub.deleted.is_none()) {
+            let Some(lease) = leases.iter().find(|it| it.hub == hub.id.0) else { continue };
+            let is_stranded = !lease.policy.fails_over(Timestamp::ZERO.plus(self.now))
+                && new.nodes.iter().all(|node| node.witness || node.site != lease.owner);
+            warn(
+                is_stranded,
+                &format!(
+                    "task hub {:?} stays owned by the lost site {:?} until you move it with `outlast lease handover`",
+                    hub.name, lease.owner
+                ),
+            );
+        }
+        let stored: BTreeSet<_> =
+            self.old.stored.keys().map(|(hub, _)| *hub).filter(|hub| *hub != CATALOG).collect();
+        for id in stored.into_iter().filter(|id| self.old.layout.hubs.iter().all(|hub| hub.id != *id)) {
+            warn(
+                true,
+                &format!("no survivor knows the task hub with id {id}; its replicas move to the quarantine"),
+            );
+        }
+        for name in &self.request.abandon {
+            warn(
+                true,
+                &format!("task hub {name:?} is removed; its surviving replicas move to the quarantine"),
+            );
+        }
+        warnings
+    }
+}

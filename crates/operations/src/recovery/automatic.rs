@@ -1,0 +1,109 @@
+//! Executes recovery policies on the catalog leader: recovers after `quorum_loss_wait`, and asks data-loss handlers.
+//!
+//! It keeps no state that another leader would need. An automatic recovery never attests a node dead, never raises the
+//! cluster version and never accepts a single copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api::RecoverRequest;
+use engine::catalog::HubView;
+use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStage, RecoveryStep, Trigger};
+use futures_util::future::join_all;
+use node::Node;
+use runtime::observe::codes;
+
+use super::decision::{decision, record};
+use super::{handler, plan, start, volatile};
+use crate::backup::{BackupError, BackupService};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// The caller's name in receipts and audit events.
+const CALLER: &str = "quorum_loss_wait";
+/// The same, when restarts have ended the quorum of a volatile hub.
+pub(super) const VOLATILE_CALLER: &str = "volatile_hub";
+
+fn has_policy(hub: &HubView) -> bool {
+    hub.recovery.is_some() || hub.volatile
+}
+
+/// Returns only when the node stops. It sends no request while no hub has a policy.
+pub(super) async fn run(service: &BackupService) {
+    let (node, mut known, mut logged) = (service.node(), service.node().known(), BTreeMap::new());
+    while known.wait_for(|it| it.hubs.iter().any(has_policy)).await.is_ok() {
+        tokio::time::sleep(POLL_EVERY).await;
+        let has_work =
+            known.borrow().cluster_settings.recovery_version > 0 || !node.lost_quorums().is_empty();
+        if !has_work || !node.leads_catalog() {
+            continue;
+        }
+        // Not the cached layout: an operator may have just withdrawn the policy.
+        let (Ok(jobs), Ok(mut hubs)) = (node.recoveries().await, node.hubs().await) else { continue };
+        hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
+        let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(service, hub, &jobs))).collect();
+        for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
+            let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
+            if logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
+                tracing::warn!(
+                    code = codes::RECOVERY_BLOCKED.id,
+                    hub = hub.name,
+                    error,
+                    "automatic recovery is postponed"
+                );
+            }
+        }
+    }
+}
+
+async fn apply_policy(
+    service: &BackupService,
+    hub: &HubView,
+    jobs: &[RecoveryJob],
+) -> Result<(), BackupError> {
+    let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
+    for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
+        if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
+            Box::pin(resolve(service.node(), hub, job)).await?;
+        }
+    }
+    let mut lost = service.node().lost_quorums();
+    lost.retain(|(id, _), _| *id == hub.id);
+    let partitions: BTreeSet<u32> = lost.keys().map(|(_, partition)| partition.0).collect();
+    let wait = hub.recovery.as_ref().and_then(|it| it.quorum_loss_wait).filter(|_| founding.is_none());
+    // One plan covers all of them, so the latest loss counts.
+    let due = lost.values().max().zip(wait).map(|(since, wait)| since.plus(Duration::from_secs(wait.into())));
+    if due.is_some_and(|due| due <= service.now()) {
+        return recover(service, hub, Vec::from_iter(partitions), CALLER).await;
+    }
+    if hub.volatile
+        && let Some(due) = Box::pin(volatile::due_partitions(service.node(), hub, partitions, founding)).await
+    {
+        return recover(service, hub, due, VOLATILE_CALLER).await;
+    }
+    Ok(())
+}
+
+async fn recover(
+    service: &BackupService,
+    hub: &HubView,
+    partitions: Vec<u32>,
+    by: &str,
+) -> Result<(), BackupError> {
+    let request = RecoverRequest { partitions, ..RecoverRequest::default() };
+    let mut plan = Box::pin(plan(service, &request, &hub.name)).await?;
+    plan.job.set_trigger(Trigger::Automatic);
+    Box::pin(start(service, &plan, by)).await.map(drop)
+}
+
+async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), BackupError> {
+    let answer = match hub.recovery.as_ref().and_then(|it| it.handler.as_ref()) {
+        Some(handler) => Box::pin(handler::ask(node, hub, job, handler)).await,
+        None if job.trigger() == Trigger::Automatic => Ok(decision(api::DataLossDecision::Keep, &job.by)),
+        None => return Ok(()),
+    };
+    match answer {
+        Ok(decision) => record(node, job, DataLossDecision { is_automatic: true, ..decision }).await,
+        Err(why) if why == job.blocked => Ok(()),
+        Err(why) => Ok(node.change_layout(job.update(RecoveryStep::Blocked(why)).into()).await.map(drop)?),
+    }
+}

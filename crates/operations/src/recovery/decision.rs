@@ -1,0 +1,63 @@
+//! Records whether a recovered hub keeps its data or is restored.
+
+use api::DecideRequest;
+use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStep, Resolution};
+use engine::catalog::{Refusal, Reply};
+use node::access::audited;
+use node::{HubError, Node};
+use runtime::observe::codes;
+
+use crate::backup::BackupError;
+
+/// Records an operator's decision. Repeating it changes nothing.
+pub async fn decide(
+    node: &Node,
+    id: u64,
+    request: DecideRequest,
+    by: &str,
+) -> Result<RecoveryJob, BackupError> {
+    let decision =
+        DataLossDecision { accept_single_copy: request.accept_single_copy, ..decision(request.decision, by) };
+    let resolution = decision.resolution;
+    record(node, &find(node, id).await?, decision).await?;
+    let job = find(node, id).await?;
+    let why = match &job.decision {
+        Some(recorded) if recorded.resolution == resolution => return Ok(job),
+        _ if job.is_founding() => {
+            format!("has not selected its data yet; follow it with `outlast recovery show {id}`")
+        }
+        _ => format!(
+            "takes no decision any more; to go back to the backup, run `outlast hub restore {} --replace`",
+            job.name
+        ),
+    };
+    Err(BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
+}
+
+async fn find(node: &Node, id: u64) -> Result<RecoveryJob, BackupError> {
+    let job = node.recoveries().await?.into_iter().find(|job| u64::from(job.id) == id);
+    job.ok_or_else(|| BackupError::Recorded(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))
+}
+
+pub(super) fn decision(choice: api::DataLossDecision, by: &str) -> DataLossDecision {
+    let resolution = match choice {
+        api::DataLossDecision::Keep => Resolution::Keep,
+        api::DataLossDecision::Restore => Resolution::Restore,
+    };
+    DataLossDecision { resolution: resolution.into(), by: by.to_owned(), ..DataLossDecision::default() }
+}
+
+/// The catalog ignores a decision that comes too early or too late.
+pub(super) async fn record(
+    node: &Node,
+    job: &RecoveryJob,
+    decision: DataLossDecision,
+) -> Result<(), BackupError> {
+    let command = audited(&decision.by.clone(), job.update(RecoveryStep::Decide(decision)).into());
+    match node.change_layout(command).await? {
+        Reply::Refused(Refusal::PlanOutdated) => {}
+        Reply::Refused(why) => return Err(HubError::Barred(why).into()),
+        _ => node.catalog_moved(),
+    }
+    Ok(())
+}

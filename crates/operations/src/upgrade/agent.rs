@@ -1,0 +1,142 @@
+//! A node's part in an upgrade of Outlast: it reports its binary, and selects another when its turn comes.
+//!
+//! Questions and reports travel as JSON between two releases. Never rename a field, and give a new one a default.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use control::upgrade::{check_batch, restart_due};
+use engine::catalog::upgrade::Upgrade;
+use engine::id::NodeId;
+use node::Node;
+use runtime::observe::codes;
+use serde::{Deserialize, Serialize};
+
+use super::binaries::{Binaries, Failure, Trial};
+use super::feed::Feed;
+
+const SERVICE: u32 = 150;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Question {
+    /// A binary to inspect, or empty.
+    pub(super) binary: String,
+    /// Its expected hash, or empty.
+    pub(super) sha256: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    /// The hash of the running binary.
+    pub(super) running: String,
+    pub(super) is_ready: bool,
+    pub(super) failure: Option<Failure>,
+    /// The hash of the binary in the question, or why it is unusable.
+    pub(super) inspected: Option<Result<String, String>>,
+}
+
+pub(super) async fn ask(node: &Node, to: NodeId, question: Question, within: Duration) -> Option<Report> {
+    let call = node.gateway().call_node(to, SERVICE, serde_json::to_vec(&question).ok()?.into());
+    serde_json::from_slice(&tokio::time::timeout(within, call).await.ok()??).ok()
+}
+
+/// Identifies one try of an upgrade. A node does not try a binary again until this changes.
+pub(super) fn attempt(upgrade: &Upgrade) -> String {
+    format!("{}-{}.{}", upgrade.id, upgrade.progress.attempt.seconds, upgrade.progress.attempt.nanos)
+}
+
+struct Agent<'a> {
+    node: &'a Node,
+    binaries: &'a Binaries,
+    is_stopping: AtomicBool,
+    failure: Mutex<Option<Failure>>,
+}
+
+/// Returns once another binary is selected. The caller must then stop the node and hand over to the launcher.
+pub async fn run(node: &Node, binaries: &Binaries) {
+    let failure = Mutex::new(binaries.selection().ok().flatten().and_then(|it| it.failure));
+    let agent = &Agent { node, binaries, is_stopping: AtomicBool::new(false), failure };
+    let respond =
+        |_: NodeId, body: Bytes| async move { Bytes::from(agent.report(&body).await.unwrap_or_default()) };
+    tokio::select! {
+        biased;
+        () = node.gateway().serve_calls(SERVICE, respond) => std::future::pending::<()>().await,
+        () = Box::pin(agent.follow()) => {}
+    }
+}
+
+impl Agent<'_> {
+    fn failure(&self) -> Option<Failure> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    async fn report(&self, body: &[u8]) -> Option<Vec<u8>> {
+        let Question { binary, sha256 } = serde_json::from_slice(body).ok()?;
+        let mut inspected = None;
+        if !binary.is_empty() {
+            inspected = Some(self.binaries.inspect(&binary, &sha256).await.map_err(|why| why.to_string()));
+        }
+        let running = self.binaries.running().await.ok()?.to_owned();
+        let is_ready = self.node.is_ready() && self.node.serves() && !self.is_stopping.load(Ordering::SeqCst);
+        serde_json::to_vec(&Report { running, is_ready, failure: self.failure(), inspected }).ok()
+    }
+
+    async fn follow(&self) {
+        let mut feed = Feed::new(self.node);
+        loop {
+            let upgrades = feed.read().await.unwrap_or_default();
+            let Some(upgrade) = upgrades.iter().rfind(|it| it.is_cluster()) else { continue };
+            // The catalog has answered, so this binary is able to receive a rollback.
+            if let Err(error) = self.binaries.confirm(upgrade) {
+                tracing::warn!(code = codes::UPGRADE_BINARY_REJECTED.id, %error, "cannot update the launcher's files");
+            }
+            let attempt = attempt(upgrade);
+            if !upgrade.is_active()
+                || upgrade.is_external()
+                || self.failure().is_some_and(|it| it.attempt == attempt)
+            {
+                continue;
+            }
+            match Box::pin(self.switch(upgrade)).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => {
+                    let reason = format!("cannot install the binary: {error}");
+                    *self.failure.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Some(Failure { attempt, reason });
+                }
+            }
+            self.is_stopping.store(false, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns whether it has selected another binary.
+    async fn switch(&self, upgrade: &Upgrade) -> io::Result<bool> {
+        let (node, me, running) = (self.node, self.node.gateway().me().0, self.binaries.running().await?);
+        let Some(member) = restart_due(upgrade, me, running) else { return Ok(false) };
+        let wanted = if member.upgraded { &upgrade.target } else { &member.previous };
+        self.binaries.stage(&upgrade.binary, wanted).await?;
+        let Ok(layout) = node.layout().await else { return Ok(false) };
+        if check_batch(upgrade, &node.voter_sets(&layout).await).is_err() {
+            return Ok(false);
+        }
+        // `control::upgrade` explains why this precedes the second read.
+        self.is_stopping.store(true, Ordering::SeqCst);
+        let is_unchanged = |it: &Upgrade| {
+            attempt(it) == attempt(upgrade)
+                && it.progress.batch == upgrade.progress.batch
+                && restart_due(it, me, running).is_some()
+        };
+        if !node.upgrades().await.is_ok_and(|all| all.iter().any(is_unchanged)) {
+            return Ok(false);
+        }
+        let timeout_ms = Some(upgrade.policy.timeout_ms);
+        let trial = Trial { attempt: attempt(upgrade), fallback: running.to_owned(), timeout_ms };
+        self.binaries.select(wanted, trial).await?;
+        tracing::info!(upgrade = upgrade.id, sha256 = %wanted, "restarting with another binary");
+        Ok(true)
+    }
+}

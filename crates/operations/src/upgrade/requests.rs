@@ -1,0 +1,116 @@
+//! Reads upgrades, and applies an operator's requests to them.
+
+use api::{RollingUpgrade, UpgradeAction, UpgradeStatus};
+use control::upgrade::{Request, apply_request};
+use engine::catalog::upgrade::{Phase, Upgrade};
+use engine::catalog::{Lock, Refusal};
+use node::{HubError, Node};
+use runtime::observe::codes;
+
+use super::UpgradeError::Refused;
+use super::{UpgradeError, driver, observe, start, view};
+use crate::admin::AdminError;
+
+/// The cluster version, any hold, and the recent rolling upgrades.
+pub async fn status(node: &Node) -> Result<UpgradeStatus, UpgradeError> {
+    let upgrades = node.upgrades().await?.iter().rev().map(view::describe).collect();
+    Ok(UpgradeStatus { upgrades, ..Box::pin(node.upgrade_status()).await? })
+}
+
+/// One rolling upgrade.
+pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, UpgradeError> {
+    let found = node.upgrades().await?.iter().find(|it| u64::from(it.id) == id).map(view::describe);
+    found.ok_or_else(|| Refused(&codes::UPGRADE_NOT_FOUND, format!("there is no upgrade {id}")))
+}
+
+/// Applies an action to the last upgrade of `service`, or else to the current upgrade.
+pub async fn intervene(
+    node: &Node,
+    service: Option<&str>,
+    action: UpgradeAction,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
+    let upgrades = node.upgrades().await?;
+    let chosen = match service {
+        Some(name) => upgrades.iter().rfind(|it| !it.is_cluster() && it.service == name),
+        None => view::current(&upgrades),
+    };
+    let upgrade = chosen.ok_or_else(|| {
+        Refused(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned())
+    })?;
+    let request = match action {
+        UpgradeAction::Pause => Request::Pause,
+        UpgradeAction::Resume => Request::Resume,
+        UpgradeAction::Rollback => Request::Rollback,
+        UpgradeAction::Abort => Request::Abort,
+    };
+    if request == Request::Rollback {
+        start::check_unblocked(&upgrades, upgrade)?;
+        if upgrade.progress.phase() == Phase::Completed
+            && node.cluster_settings().await?.lock() == Lock::Locked
+        {
+            return Err(AdminError::Locked.into());
+        }
+    }
+    if request == Request::Abort && upgrade.holds_version() {
+        // Only a finalization may end the possibility to go back.
+        Box::pin(node.hold_upgrade(by)).await?;
+    }
+    Ok(view::describe(&Box::pin(submit(node, upgrade.clone(), request, by)).await?))
+}
+
+/// Completes the upgrade of Outlast, if there is one, and lifts every hold on the cluster version.
+pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, UpgradeError> {
+    let mut upgrades = node.upgrades().await?;
+    if let Some(upgrade) = upgrades.iter_mut().find(|it| it.holds_version()) {
+        if !upgrade.is_active() {
+            Box::pin(check_all_upgraded(node, upgrade)).await?;
+        }
+        *upgrade = Box::pin(submit(node, upgrade.clone(), Request::Finalize, by)).await?;
+    }
+    let status = Box::pin(node.finalize_upgrade(by)).await?;
+    Ok(UpgradeStatus { upgrades: upgrades.iter().rev().map(view::describe).collect(), ..status })
+}
+
+/// A node may have been reverted or replaced since its turn.
+async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), UpgradeError> {
+    let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await;
+    for member in
+        upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node))
+    {
+        if !seen.processes.get(&member.node).is_some_and(|it| upgrade.is_desired(member, &it.version)) {
+            let detail = format!("{} does not respond or does not run the new binary", member.name);
+            return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+        }
+    }
+    Ok(())
+}
+
+/// Tries again whenever the catalog leader has advanced the upgrade in between.
+async fn submit(
+    node: &Node,
+    mut upgrade: Upgrade,
+    request: Request,
+    by: &str,
+) -> Result<Upgrade, UpgradeError> {
+    let title = view::title(&upgrade);
+    let refused = |why: &str| Refused(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
+    loop {
+        let progress = apply_request(&upgrade, request, by, node.now()).map_err(refused)?;
+        if progress == upgrade.progress {
+            return Ok(upgrade);
+        }
+        match driver::store(node, &upgrade, progress, by).await {
+            Err(HubError::Barred(Refusal::PlanOutdated)) => {}
+            stored => return Ok(stored?),
+        }
+        let newer = node
+            .upgrades()
+            .await?
+            .into_iter()
+            .find(|it| it.id == upgrade.id && it.revision > upgrade.revision);
+        upgrade = newer.ok_or_else(|| {
+            refused("cannot be rolled back: the service or the cluster version has changed since")
+        })?;
+    }
+}

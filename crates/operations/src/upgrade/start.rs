@@ -1,0 +1,221 @@
+//! Validates, plans and records a new upgrade. A dry run makes the same checks.
+
+use std::time::Duration;
+
+use api::{ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradePolicy, UpgradeState};
+use control::Layout;
+use control::upgrade::update_members;
+use engine::catalog::services::{ChangeService, ServiceAction};
+use engine::catalog::upgrade::{BeginUpgrade, Policy, UPGRADES_SINCE, Upgrade};
+use engine::catalog::{Command, Lock, Refusal};
+use futures_util::future::join_all;
+use node::access::audited;
+use node::{HubError, Node};
+use runtime::observe::codes;
+
+use super::UpgradeError::Refused;
+use super::workload::{self, Scope};
+use super::{UpgradeError, agent, health, observe, view};
+use crate::admin::AdminError;
+use crate::admin::convert::parse_span;
+use crate::hosting;
+
+const PERIOD_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// How long a node has to hash and try the new binary.
+const INSPECT_WAIT: Duration = Duration::from_secs(60);
+const PATH_BYTES_MAX: usize = 1_024;
+
+pub(super) fn parse_policy(policy: &UpgradePolicy) -> Result<Policy, AdminError> {
+    let millis = |field: &str, text: &Option<String>, default: &str| {
+        let span = parse_span(field, text.as_deref().unwrap_or(default), PERIOD_MAX)?;
+        Ok::<_, AdminError>(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    };
+    let parsed = Policy {
+        observe_ms: millis("observe", &policy.observe, "30s")?,
+        timeout_ms: millis("ready_timeout", &policy.ready_timeout, "5m")?,
+        unhealthy_ms: millis("unhealthy_timeout", &policy.unhealthy_timeout, "1m")?,
+        max_failed: policy.max_failed.unwrap_or(0),
+        max_stuck: policy.max_stuck.unwrap_or(0),
+        max_restarts: policy.max_restarts.unwrap_or(1),
+        max_unhealthy_percent: policy.max_unhealthy_percent.unwrap_or(0),
+        warning_is_error: policy.warning_is_error == Some(true),
+        pause_on_failure: policy.pause_on_failure == Some(true),
+        allow_downtime: policy.allow_downtime == Some(true),
+    };
+    if parsed.timeout_ms < 1_000 {
+        return Err(AdminError::InvalidParameter("ready_timeout must be at least 1s".to_owned()));
+    }
+    if parsed.max_unhealthy_percent > 100 {
+        return Err(AdminError::InvalidParameter("max_unhealthy_percent must be 0 to 100".to_owned()));
+    }
+    Ok(parsed)
+}
+
+pub(super) fn check_unblocked(upgrades: &[Upgrade], upgrade: &Upgrade) -> Result<(), UpgradeError> {
+    let other = upgrades.iter().find(|it| it.blocks(upgrade));
+    other.map_or(Ok(()), |other| Err(Refused(&codes::UPGRADE_IN_PROGRESS, view::summary(other))))
+}
+
+/// The next upgrade, without its target and members.
+async fn draft(
+    node: &Node,
+    service: &str,
+    policy: &UpgradePolicy,
+    by: &str,
+) -> Result<Upgrade, UpgradeError> {
+    let mut upgrade = Upgrade {
+        service: service.to_owned(),
+        policy: parse_policy(policy)?,
+        by: by.to_owned(),
+        ..Upgrade::default()
+    };
+    if !node.has_edition(UPGRADES_SINCE).await? {
+        return Err(HubError::Barred(Refusal::NodesOlder).into());
+    }
+    let earlier = node.upgrades().await?;
+    check_unblocked(&earlier, &upgrade)?;
+    upgrade.id = earlier.last().map_or(1, |it| it.id + 1);
+    Ok(upgrade)
+}
+
+/// Starts a rolling upgrade of Outlast.
+pub async fn upgrade_cluster(
+    node: &Node,
+    request: ClusterUpgradeRequest,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
+    let mut upgrade = draft(node, "", &request.policy, by).await?;
+    upgrade.binary = request.binary.unwrap_or_default();
+    if upgrade.is_external() != (request.external == Some(true)) || upgrade.binary.len() > PATH_BYTES_MAX {
+        let detail = format!("set either external, or binary to a path of at most {PATH_BYTES_MAX} bytes");
+        return Err(Refused(&codes::UPGRADE_BINARY_REJECTED, detail));
+    }
+    if let Some(hash) = request.sha256 {
+        upgrade.target = hash.to_ascii_lowercase();
+        if !super::binaries::is_hash(&upgrade.target) {
+            return Err(Refused(&codes::UPGRADE_BINARY_REJECTED, "sha256 must be 64 hex digits".to_owned()));
+        }
+    }
+    let layout = Box::pin(node.layout()).await?;
+    inspect_binaries(node, &layout, &mut upgrade).await?;
+    let seen = observe::of_cluster(node, &layout, &upgrade).await;
+    if seen.members.iter().all(|it| it.previous == upgrade.target) {
+        return Err(Refused(
+            &codes::UPGRADE_BINARY_REJECTED,
+            "every node already runs this binary".to_owned(),
+        ));
+    }
+    if let Some(set) = seen.voters.iter().find(|set| !set.is_redundant() && !upgrade.policy.allow_downtime) {
+        let detail = format!(
+            "{} has only {} of the 3 voters needed to stay available during a restart; add nodes or replicas, or pass \
+             --allow-downtime",
+            set.group, set.size
+        );
+        return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+    }
+    update_members(&mut upgrade.progress, &seen.members);
+    measure(node, &layout, &mut upgrade, &Scope::Cluster).await?;
+    begin(node, Box::new(BeginUpgrade { upgrade, change: None }), request.dry_run).await
+}
+
+/// Checks that all nodes respond and have the same new binary, whose hash becomes the target.
+async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), UpgradeError> {
+    let ids = observe::node_ids(node, layout);
+    let question = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
+    let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, question.clone(), INSPECT_WAIT)).collect();
+    for (id, report) in ids.into_iter().zip(join_all(calls).await) {
+        let name = observe::member(layout, id).name;
+        let report = report.ok_or_else(|| {
+            Refused(&codes::UPGRADE_UNSAFE, format!("{name} does not respond; start it or remove it"))
+        })?;
+        let rejected = |why: String| Refused(&codes::UPGRADE_BINARY_REJECTED, format!("on {name}: {why}"));
+        let Some(hash) = report.inspected.transpose().map_err(rejected)? else { continue };
+        if !upgrade.target.is_empty() && upgrade.target != hash {
+            return Err(rejected(format!(
+                "the binary has SHA-256 {hash}, but {} on other nodes",
+                upgrade.target
+            )));
+        }
+        upgrade.target = hash;
+    }
+    Ok(())
+}
+
+/// Starts a rolling upgrade of a hosted service.
+pub async fn upgrade_service(
+    node: &Node,
+    name: &str,
+    request: &ServiceUpgradeRequest,
+    by: &str,
+) -> Result<RollingUpgrade, UpgradeError> {
+    let service = node.services().await?.into_iter().find(|it| it.name == name && it.deleted.is_none());
+    let service = service.ok_or_else(|| {
+        Refused(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
+    })?;
+    let mut upgrade = draft(node, name, &request.policy, by).await?;
+    let current = service.definition().cloned().unwrap_or_default();
+    let definition = hosting::definition::merge(&current, &request.run)?;
+    if definition.hub != current.hub {
+        let detail = format!(
+            "an upgrade cannot move service {name} away from task hub {}; create another service",
+            current.hub
+        );
+        return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+    }
+    let layout = Box::pin(node.layout()).await?;
+    if layout.cluster_settings.lock() == Lock::Locked {
+        return Err(AdminError::Locked.into());
+    }
+    upgrade.previous = service.current;
+    upgrade.target = service.versions.last().map_or(1, |it| it.number + 1).to_string();
+    let seen = observe::of_service(node, &layout, &upgrade, &service).await;
+    update_members(&mut upgrade.progress, &seen.members);
+    measure(node, &layout, &mut upgrade, &Scope::of(&service)).await?;
+    upgrade.baseline.unready =
+        seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
+    let change = ChangeService {
+        definition: Some(Box::new(definition)),
+        ..ChangeService::of(&service, ServiceAction::Update)
+    };
+    begin(node, Box::new(BeginUpgrade { upgrade, change: Some(change) }), request.dry_run).await
+}
+
+/// Requires good health, and records the baseline and the start time.
+async fn measure(
+    node: &Node,
+    layout: &Layout,
+    upgrade: &mut Upgrade,
+    scope: &Scope,
+) -> Result<(), UpgradeError> {
+    if let Some(error) = health::first_error(node, layout, &upgrade.policy, scope).await? {
+        return Err(Refused(
+            &codes::UPGRADE_UNSAFE,
+            format!("the health policy is already violated by {error}"),
+        ));
+    }
+    upgrade.baseline = workload::baseline(node, layout, scope).await?;
+    upgrade.began = node.now().into();
+    (upgrade.progress.since, upgrade.progress.attempt) = (upgrade.began, upgrade.began);
+    Ok(())
+}
+
+async fn begin(
+    node: &Node,
+    command: Box<BeginUpgrade>,
+    dry_run: bool,
+) -> Result<RollingUpgrade, UpgradeError> {
+    let planned = view::describe(&command.upgrade);
+    if dry_run {
+        return Ok(RollingUpgrade { state: UpgradeState::Planned, ..planned });
+    }
+    match Box::pin(node.change_catalog("", audited(&planned.started_by, Command::BeginUpgrade(command))))
+        .await
+    {
+        Ok(_) => Ok(planned),
+        Err(HubError::Barred(Refusal::PlanOutdated)) => {
+            let detail = "another upgrade or a change of the service began at the same time";
+            Err(Refused(&codes::UPGRADE_IN_PROGRESS, detail.to_owned()))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

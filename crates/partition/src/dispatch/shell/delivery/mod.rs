@@ -1,0 +1,215 @@
+//! Delivers a work item, from a granted slot to the bytes on the worker's stream.
+
+pub(super) mod backlog;
+pub(super) mod narrowing;
+pub(super) mod route;
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use engine::partition::command::Command;
+use engine::partition::view::TurnBudget;
+use runtime::observe::codes::{self, Code};
+
+use self::backlog::Reading;
+use self::route::Route;
+use super::Dispatch;
+use crate::dispatch::lanes::StreamId;
+use crate::dispatch::matcher::Assignment;
+use crate::dispatch::offer::{Kind, PerKind, Work};
+use crate::dispatch::token::TokenRef;
+use crate::dispatch::work_item::{self, Encoded, Item, Past};
+
+/// A worker's free slot, reserved for one item. Dropping it unused requeues the item.
+#[derive(Debug)]
+pub struct Grant {
+    pub(super) dispatch: Dispatch,
+    pub(super) assignment: Assignment,
+    /// `None`: the worker has gone, or dispatch is closed.
+    pub(super) route: Option<Arc<Route>>,
+    /// The hub's work item limit.
+    pub(super) hub_limit: usize,
+    pub(super) open: bool,
+}
+
+impl Grant {
+    /// The work to build.
+    pub fn work(&self) -> Arc<Work> {
+        Arc::clone(&self.assignment.work)
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.route.as_ref().map_or(self.hub_limit, |route| route.size.bytes(self.hub_limit))
+    }
+
+    /// The size up to which a turn is filled.
+    pub fn turn_budget(&self) -> TurnBudget {
+        let streams = self.route.as_ref().is_some_and(|route| route.size.streams_history);
+        let item = self.bytes_max();
+        let history = if streams { work_item::STREAMED_PAST_BYTES_MIN } else { item };
+        TurnBudget { item, history, events: self.dispatch.0.options.item_bytes_max }
+    }
+
+    /// Asks its partition to build the work.
+    pub(super) fn claim(self) {
+        let dispatch = self.dispatch.clone();
+        dispatch.0.claims.claim(self.assignment.partition, self);
+    }
+
+    /// Call before building the work. `None` if the worker is backlogged; the grant is then claimed again later.
+    pub fn when_read(self) -> Option<Self> {
+        let Some(route) = self.route.as_ref().filter(|route| !route.has_room()).cloned() else {
+            return Some(self);
+        };
+        route.admit(self)
+    }
+
+    /// Sends the work to the worker. If the item is too large or has failed too often, returns a command for the
+    /// partition to propose instead.
+    #[must_use = "an item that is not handed out must be marked as stuck"]
+    pub fn deliver(mut self, mut item: Item) -> Option<Command> {
+        self.open = false;
+        let shell = &self.dispatch.0;
+        if let Some(timeout) = self.assignment.timed_out {
+            return Some(self.refuse(&item, &codes::ACTIVITY_TIMED_OUT, work_item::timed_out(timeout)));
+        }
+        let attempt = self.assignment.attempt;
+        if attempt > shell.options.attempts_max {
+            let reason = work_item::failed_too_often(attempt - 1);
+            return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
+        }
+        let bytes_max = self.bytes_max();
+        if let Item::Batch(batch, _) = &mut item {
+            work_item::shorten(batch, bytes_max);
+            let taken = self.dispatch.lock().narrowing.take(&self.assignment.work, batch.operations.len());
+            batch.operations.truncate(taken);
+        }
+        let token = item.token(shell.hub, &self.assignment);
+        let mut past = self.route.as_ref().map_or(Past::Inline, |route| route.past);
+        if let Item::Turn(turn, _) = &item {
+            past = past.choose(turn, self.assignment.goes_on, self.assignment.turns_held);
+        }
+        let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
+            Encoded::Bytes(bytes) => bytes,
+            Encoded::TooLarge { bytes } => {
+                if self.route.is_none() {
+                    // Its worker's limit is unknown, so the item is requeued.
+                    self.open = true;
+                    return None;
+                }
+                let size = item.size(bytes, past);
+                if self.dispatch.change(|board| board.reroute_large(self.assignment.hand_out, size)) {
+                    return None;
+                }
+                let reason = work_item::too_large(bytes, bytes_max);
+                return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
+            }
+        };
+        if let (true, Some(route)) = (self.hand_out(&item, &token, past), &self.route) {
+            route.send(bytes);
+        }
+        None
+    }
+
+    /// Marks the item as sent. `false` if it is no longer wanted.
+    fn hand_out(&self, item: &Item, token: &TokenRef<'_>, past: Past) -> bool {
+        let Assignment { hand_out, work, attempt, .. } = &self.assignment;
+        let measure = &self.dispatch.0.measure;
+        let now = measure.clock.monotonic();
+        let (mut wanted, mut waited) = (false, None);
+        self.dispatch.change(|board| {
+            board.it_is(now);
+            (wanted, waited) = (board.deliver(*hand_out, token.epoch), board.waited(*hand_out));
+            if work.kind() == Kind::Turn {
+                board.keeps(*hand_out, past);
+            }
+        });
+        // Later attempts also waited for reasons other than a lack of workers.
+        if let (Kind::Activity, 1, Some(waited)) = (work.kind(), attempt, waited) {
+            measure.metrics.activity_wait_seconds.observe(waited.as_secs_f64());
+        }
+        if wanted && let Some(tracer) = &measure.tracer {
+            tracer.delivered(item, &token.to_token(), waited.unwrap_or_default());
+        }
+        wanted
+    }
+
+    /// Reports that the work no longer exists. The slot goes to the next item.
+    pub fn nothing(mut self) {
+        self.open = false;
+        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+    }
+
+    fn refuse(&self, item: &Item, code: &Code, reason: String) -> Command {
+        let instance = item.token(self.dispatch.0.hub, &self.assignment).instance;
+        tracing::warn!(code = code.id, %instance, reason, "work item cannot be delivered to any worker");
+        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+        item.mark_stuck(reason)
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        if self.open {
+            self.dispatch.change(|board| board.give_up(self.assignment.hand_out));
+        }
+    }
+}
+
+/// One worker's encoded work items. Dropping it disconnects the worker.
+#[derive(Debug)]
+pub struct WorkerStream {
+    pub(super) dispatch: Dispatch,
+    pub(super) id: StreamId,
+    pub(super) route: Arc<Route>,
+}
+
+impl WorkerStream {
+    /// The next encoded `WorkItem`; `None` once dispatch is closed.
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        self.route.poll_next(context)
+    }
+
+    /// Whether the worker has responded to every delivery.
+    pub fn is_answered(&self) -> bool {
+        !self.dispatch.lock().board.has_out(self.id)
+    }
+
+    /// Its worker's slots.
+    pub fn slots(&self) -> Slots {
+        Slots { dispatch: self.dispatch.clone(), id: self.id, route: Arc::clone(&self.route) }
+    }
+}
+
+/// Changes how many items a connected worker may have at once.
+#[derive(Debug, Clone)]
+pub struct Slots {
+    dispatch: Dispatch,
+    id: StreamId,
+    route: Arc<Route>,
+}
+
+impl Slots {
+    /// Whether the worker receives work. `false` if dispatch was closed at or after its connection.
+    pub fn are_served(&self) -> bool {
+        self.dispatch.lock().routes.contains_key(&self.id)
+    }
+
+    /// Sets the read state that the worker's node reported.
+    pub fn is(&self, reading: Reading) {
+        self.route.set_reading(reading);
+    }
+
+    /// Sets the slot limits. The caller must not exceed those that the worker connected with, or is allowed.
+    pub fn set(&self, slots: PerKind<u32>) {
+        self.dispatch.change(|board| board.resize(self.id, slots));
+    }
+}
+
+impl Drop for WorkerStream {
+    fn drop(&mut self) {
+        self.dispatch.disconnect(self.id);
+        self.route.close();
+    }
+}

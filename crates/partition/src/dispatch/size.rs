@@ -1,0 +1,64 @@
+//! Work item size limits, which differ between workers.
+
+use runtime::config::{Kind, Value};
+
+/// The lowest limit that a worker or task hub may set.
+pub const ITEM_BYTES_MIN: u32 = 1 << 20;
+/// The highest limit, also used for workers that accept any size.
+pub const ITEM_BYTES_MAX: u32 = 256 << 20;
+
+/// Parses a work item limit: a number of bytes, or a size such as `64MiB`.
+pub fn parse_item_bytes(field: &str, text: &str) -> Result<u32, String> {
+    let kind = Kind::Bytes { min: ITEM_BYTES_MIN.into(), max: ITEM_BYTES_MAX.into() };
+    let unit = if text.bytes().all(|byte| byte.is_ascii_digit()) { "B" } else { "" };
+    match Value::parse(kind, &format!("{text}{unit}")) {
+        Ok(Value::Bytes(bytes)) => Ok(u32::try_from(bytes).unwrap_or(ITEM_BYTES_MAX)),
+        Ok(_) | Err(_) => Err(format!("{field}: {text:?} is not a valid size; allowed: {kind}")),
+    }
+}
+
+/// What a worker can receive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SizeLimit {
+    /// From the worker's metadata or its SDK. Without it, the hub's limit applies.
+    pub(super) declared: Option<usize>,
+    /// The limit of the peer connection to a remote worker.
+    pub(super) transport: Option<usize>,
+    pub(super) streams_history: bool,
+}
+
+impl SizeLimit {
+    pub(super) fn bytes(self, hub_limit: usize) -> usize {
+        self.declared.unwrap_or(hub_limit).min(self.transport.unwrap_or(usize::MAX))
+    }
+
+    pub(super) fn fits(self, size: ItemSize, hub_limit: usize) -> bool {
+        let history = if self.streams_history { 0 } else { size.history };
+        size.rest.saturating_add(history) <= self.bytes(hub_limit)
+    }
+}
+
+/// Bytes of a work item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ItemSize {
+    /// The part that a worker can stream.
+    pub(super) history: usize,
+    pub(super) rest: usize,
+}
+
+/// Asks a partition's leader whether an event or signal could be delivered. The leader fills in the results.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SizeCheck {
+    /// The instance or entity.
+    #[prost(string, tag = "1")]
+    pub target: String,
+    /// Result: the highest limit of any worker; 0 if no worker is known.
+    #[prost(uint64, tag = "2")]
+    pub limit: u64,
+    /// Result: the highest limit of a worker that streams history.
+    #[prost(uint64, tag = "3")]
+    pub streaming_limit: u64,
+    /// Result: bytes of history and pending events, or of entity state. `None` if the instance is not running.
+    #[prost(uint64, optional, tag = "4")]
+    pub stored: Option<u64>,
+}

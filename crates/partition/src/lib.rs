@@ -1,0 +1,50 @@
+//! The partition runtime: each replica's Raft driver, state machine and rows, and the threads that
+//! run them.
+//!
+//! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs
+//! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`,
+//!   [`machine`]: parts of the core
+//! - [`runner`]: drives cores; [`executor`]: executes their effects
+//! - `replica`: membership, Raft messages and snapshots
+//! - [`address`], [`mailbox`], [`watch`], [`clock`]: the interface to the rest of the server
+//!
+//! Command semantics are in `engine`, and durability in `storage` and `replication`.
+
+pub mod address;
+mod answers;
+pub mod budget;
+pub mod clock;
+pub mod core;
+pub mod disk_space;
+pub mod dispatch;
+pub mod evidence;
+pub mod executor;
+pub mod jobs;
+pub mod joining;
+mod leader;
+mod leader_tasks;
+pub mod link_gate;
+mod loading;
+pub mod log_writer;
+pub mod machine;
+pub mod mailbox;
+pub mod maintenance;
+pub mod messages;
+pub mod mutants;
+pub mod owner;
+pub mod panics;
+pub mod payloads;
+mod proposing;
+mod reads;
+pub mod registry;
+pub mod replica;
+pub mod runner;
+pub mod serving;
+pub mod snapshots;
+mod storing;
+#[cfg(test)]
+mod tests;
+pub mod watch;
+
+pub use proposing::PURGE_FILTER_SINCE;
+pub use reads::moves::ScheduleMoves;

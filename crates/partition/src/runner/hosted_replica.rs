@@ -1,0 +1,176 @@
+//! A replica hosted by a runner: its core, effect executor and waiting callers.
+
+use std::time::Duration;
+
+use engine::time::Timestamp;
+
+use super::waiters::Waiters;
+use crate::core::Partition;
+use crate::executor::{EffectExecutor, Trouble};
+use crate::log_writer::{Demand, Inline};
+use crate::messages::{Event, Outputs};
+use crate::replica::Pace;
+
+/// Output buffer capacity retained between batches.
+const OUTPUTS_KEPT: usize = 1_024;
+
+/// Whether a replica has a staged snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Rows {
+    /// It has only its own rows.
+    Own,
+    /// A received snapshot awaits the log's decision.
+    Brought,
+}
+
+/// A partition's timer requirements.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Waits {
+    /// Its next wake-up time.
+    pub(super) wake_at: Option<Timestamp>,
+    /// The tick rate that it needs.
+    pub(super) pace: Pace,
+}
+
+/// How many other partitions settle in the same round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Company {
+    /// None, and nothing else waits for this thread: it may write its records itself.
+    Idle,
+    /// No others, but the thread has more work.
+    Alone,
+    /// Its records go to the log with theirs, see [`HostedReplica::follow_up`]: one sync for the round.
+    Few,
+    /// Its Raft messages, mostly heartbeats, are also batched into few writes.
+    Many,
+}
+
+#[derive(Debug)]
+pub(super) struct HostedReplica {
+    pub(super) partition: Partition,
+    pub(super) outside: EffectExecutor,
+    pub(super) outputs: Outputs,
+    pub(super) waiters: Waiters,
+    pub(super) waits: Waits,
+    rows: Rows,
+    /// Which conditions were last reported as active.
+    troubles: [bool; Trouble::ALL.len()],
+    /// How long this round's records may wait for a commit; `None` if they need none.
+    patience: Option<Duration>,
+}
+
+impl HostedReplica {
+    pub(super) fn new(partition: Partition, outside: EffectExecutor) -> Self {
+        Self {
+            partition,
+            outside,
+            outputs: Outputs::default(),
+            waiters: Waiters::default(),
+            waits: Waits { wake_at: None, pace: Pace::None },
+            rows: Rows::Own,
+            troubles: Default::default(),
+            patience: None,
+        }
+    }
+
+    /// Steps the core with an event.
+    pub(super) fn hear(&mut self, event: Event, now: Timestamp) {
+        if let Event::Brought { .. } = event {
+            self.rows = Rows::Brought;
+        } else if let Event::Wanted(wanted) = &event {
+            self.outside.replica_handle.has_heard(wanted);
+        }
+        self.partition.step(event, now, &mut self.outputs);
+    }
+
+    /// Ends a batch. A partition that settles alone on a busy runner submits its records first,
+    /// overlapping the write with its effects.
+    pub(super) fn settle(&mut self, now: Timestamp, company: Company) {
+        let Self { partition, outside, outputs, waiters, .. } = self;
+        partition.settle(now, outputs);
+        let deadline = partition.take_deadline(outputs);
+        outside.metrics.partitions.rows_read.inc_by(partition.take_rows_read());
+        self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
+        outside.replica_handle.set_forked(partition.is_forked());
+        outside.publish_signals(partition);
+        if self.rows == Rows::Brought {
+            outside.replace(partition, outputs.replaced.take());
+            self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
+        }
+        tell_troubles(outside, &mut self.troubles, partition);
+        let is_urgent = outside.gather(outputs.log.drain(..)) | std::mem::take(&mut outputs.flush);
+        self.patience = if is_urgent { Some(Duration::ZERO) } else { deadline };
+        if let Some(patience) = self.patience.take_if(|_| company == Company::Alone) {
+            outside.submit(partition.take_demand(), patience);
+            outside.log.flush(Inline::Never);
+        }
+        if let Some(store) = outputs.store.take() {
+            outside.store(partition, store);
+        }
+        if company != Company::Many {
+            say(outside, outputs);
+        }
+        outside.carry(partition, outputs.behind.drain(..));
+        for perform in outputs.perform.drain(..) {
+            outside.perform(partition, perform, now);
+        }
+        for (ticket, settled) in outputs.settled.drain(..) {
+            waiters.settle(ticket, settled);
+        }
+        // An idle replica of a replicated group needs none.
+        let is_idle = self.waits.pace == Pace::Slow;
+        let kept = if is_idle { 0 } else { OUTPUTS_KEPT };
+        outputs.perform.shrink_to(kept);
+        outputs.settled.shrink_to(kept);
+        if is_idle {
+            partition.shrink();
+        }
+        if let Some(why) = outputs.halted.take() {
+            outside.halted(&why);
+        }
+    }
+
+    /// Flushes the outputs deferred to the end of the round.
+    pub(super) fn follow_up(&mut self) {
+        if let Some(patience) = self.patience {
+            self.outside.submit(self.partition.take_demand(), patience);
+        }
+        if !self.outputs.messages.is_empty() {
+            say(&self.outside, &mut self.outputs);
+        }
+    }
+
+    /// Starts or schedules the commit of this round's records. Returns `true` if it ran inline.
+    pub(super) fn flush(&mut self, inline: Inline) -> bool {
+        self.patience.take().is_some() && self.outside.log.flush(inline)
+    }
+
+    /// Notifies pending callers that this replica no longer leads.
+    pub(super) fn leave(mut self) {
+        self.outside.submit(Demand::default(), Duration::ZERO);
+        self.outside.log.flush(Inline::Never);
+        for (trouble, stands) in Trouble::ALL.into_iter().zip(self.troubles) {
+            self.outside.replicas_with(trouble).dec_by(stands.into());
+        }
+        if let Some(store) = self.partition.last_store() {
+            self.outside.store(&self.partition, store);
+        }
+        self.waiters.fail_all();
+    }
+}
+
+fn say(outside: &EffectExecutor, outputs: &mut Outputs) {
+    let messages = u64::try_from(outputs.messages.len()).unwrap_or(u64::MAX);
+    outside.metrics.partitions.replica_messages.inc_by(messages);
+    for (to, bytes) in outputs.messages.drain(..) {
+        outside.replica_handle.send(to, bytes);
+    }
+}
+
+fn tell_troubles(outside: &EffectExecutor, told: &mut [bool], partition: &Partition) {
+    for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
+        if std::mem::replace(told, trouble.stands(partition)) != *told {
+            outside.tell_trouble(trouble, *told);
+        }
+    }
+}

@@ -1,0 +1,575 @@
+//! Lets any node serve any client or worker, as a *gateway* to the partitions' leaders.
+//!
+//! This module turns incoming frames into calls to local partitions and announces leadership changes. `route`
+//! sends calls, and `routing` tracks leaders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+
+use engine::catalog::LIMITS_SINCE;
+use engine::id::{HubId, InstanceId, NodeId, PartitionId};
+use partition::address::{Address, Waiting};
+use partition::dispatch::{Dispatch, HandOutId, Token, Worker};
+use partition::mailbox::Admission;
+use partition::messages::{Event, Unavailable};
+use partition::serving::Serving;
+use partition::watch::Until;
+use platform::entropy::Entropy;
+use prometheus_client::metrics::gauge::Gauge;
+use runtime::auth::{Action, Principal, Resource, authorize};
+use runtime::observe::codes;
+use runtime::transport::edition::Agreed;
+use runtime::transport::frame::{Call, Frame, GivenBack, Kind, Leads, QueueAdvanced, Quotas};
+use runtime::transport::links::{FrameHandler, Links, Peer};
+use tokio::sync::{Notify, watch};
+
+use super::backlog::SendBacklog;
+use super::caller::Caller;
+use super::calls::{self, Malformed};
+use super::downloads::Downloads;
+use super::node_calls::Services;
+use super::pending_calls::{Called, PendingCalls};
+use super::request_ids::RequestIds;
+use super::route::Route;
+use super::routing::{Key, Rank, Routing};
+use super::served_hub::ServedHub;
+use super::work::{Items, WorkerRegistry, given_back, hubs_of};
+
+/// A node's state for forwarding calls and work to and from its peers.
+#[derive(Debug)]
+pub struct Gateway {
+    me: NodeId,
+    /// The site of this node and its workers.
+    site: String,
+    post: Arc<SendBacklog>,
+    routing: Routing,
+    asking: PendingCalls,
+    pub(super) services: Services,
+    pub(super) lost_quorums: watch::Sender<BTreeSet<Key>>,
+    numbering: RequestIds,
+    desk: WorkerRegistry,
+    downloads: Downloads,
+    served: RwLock<Served>,
+    /// The node lease and the disk-full gauge, once the node has provided them.
+    able: OnceLock<(Serving, Gauge)>,
+    here: Mutex<BTreeMap<Key, u32>>,
+    /// Whether peers report that this node was removed.
+    removed: watch::Sender<bool>,
+    /// Handles replication and catalog frames.
+    replicas: OnceLock<Arc<dyn FrameHandler>>,
+}
+
+/// The catalog and hubs that peers may call.
+#[derive(Debug, Default)]
+struct Served {
+    catalog: Option<(Route, Admission)>,
+    hubs: BTreeMap<HubId, Arc<ServedHub>>,
+}
+
+/// The partition that a call addresses.
+struct Target {
+    route: Route,
+    admission: Admission,
+    /// `None`: the catalog has no work.
+    dispatch: Option<Dispatch>,
+}
+
+impl Gateway {
+    /// Creates the gateway of node `me` at `site`. `entropy` distinguishes this process from others.
+    pub fn new(me: NodeId, site: &str, links: Links, entropy: &dyn Entropy) -> Arc<Self> {
+        Self::with(me, site, links, (RequestIds::new(me, entropy), PendingCalls::new(entropy)))
+    }
+
+    fn with(
+        me: NodeId,
+        site: &str,
+        links: Links,
+        (numbering, asking): (RequestIds, PendingCalls),
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            me,
+            site: site.to_owned(),
+            post: Arc::new(SendBacklog::new(links)),
+            routing: Routing::default(),
+            asking,
+            services: Services::default(),
+            lost_quorums: watch::Sender::default(),
+            numbering,
+            desk: WorkerRegistry::default(),
+            downloads: Downloads::default(),
+            served: RwLock::default(),
+            able: OnceLock::new(),
+            here: Mutex::default(),
+            removed: watch::Sender::new(false),
+            replicas: OnceLock::new(),
+        })
+    }
+
+    /// Creates the gateway of a single-node deployment at `site`.
+    pub fn alone(site: &str) -> Arc<Self> {
+        Self::with(NodeId(1), site, Links::none(), (RequestIds::default(), PendingCalls::default()))
+    }
+
+    /// This node's id.
+    pub fn me(&self) -> NodeId {
+        self.me
+    }
+
+    /// This node's site; empty if nodes have none.
+    pub fn site(&self) -> &str {
+        &self.site
+    }
+
+    /// The links to other nodes.
+    pub fn links(&self) -> &Links {
+        self.post.links()
+    }
+
+    /// The cluster version.
+    pub fn agreed(&self) -> &Agreed {
+        self.links().agreed()
+    }
+
+    /// Whether peers report that this node was permanently removed from the cluster.
+    pub fn is_removed(&self) -> bool {
+        *self.removed.borrow()
+    }
+
+    /// Waits until [`Self::is_removed`].
+    pub async fn until_removed(&self) {
+        let _closed = self.removed.subscribe().wait_for(|removed| *removed).await.is_err();
+    }
+
+    pub fn numbering(&self) -> &RequestIds {
+        &self.numbering
+    }
+
+    pub fn downloads(&self) -> &Downloads {
+        &self.downloads
+    }
+
+    /// Whether this is a single-node deployment.
+    pub(super) fn is_alone(&self) -> bool {
+        !self.links().are_some()
+    }
+
+    /// Whether any other node is reachable.
+    pub fn reaches_others(&self) -> bool {
+        self.post.has_sessions()
+    }
+
+    /// Sets the node lease and the disk-full gauge. Only the first call has an effect.
+    pub fn serves_while(&self, serving: Serving, disk_full: Gauge) {
+        drop(self.able.set((serving, disk_full)));
+    }
+
+    /// Whether the node lease is valid.
+    pub fn serves(&self) -> bool {
+        self.able.get().is_none_or(|(serving, _)| serving.lasts())
+    }
+
+    /// Whether a partition has a local replica and the disk is full. That replica would lead if the other disks were
+    /// full too.
+    pub(super) fn is_full(&self, key: Key) -> bool {
+        let disk_full = self.able.get().is_some_and(|(_, disk_full)| disk_full.get() != 0);
+        disk_full && self.here().contains_key(&key)
+    }
+
+    /// The number of local replicas of each partition: two while one replaces another.
+    pub(super) fn here(&self) -> MutexGuard<'_, BTreeMap<Key, u32>> {
+        self.here.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the handler for `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `Hears`, `Hold`, lease and lineage frames. It
+    /// also gets `Leads`, `Leaving` and session events, after the gateway. Only the first call has an effect.
+    pub fn set_replicas(&self, replicas: Arc<dyn FrameHandler>) {
+        drop(self.replicas.set(replicas));
+    }
+
+    /// The route to a partition's leader.
+    pub fn route(self: &Arc<Self>, key: Key) -> Route {
+        Route::new(key, self.routing.of(key), Arc::clone(self))
+    }
+
+    /// Starts serving peers' calls to the catalog.
+    pub fn serve_catalog(&self, route: Route, admission: Admission) {
+        self.served.write().unwrap_or_else(PoisonError::into_inner).catalog = Some((route, admission));
+    }
+
+    /// Starts serving peers' calls to a hub's partitions.
+    pub fn serve_hub(&self, hub: Arc<ServedHub>) {
+        self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.insert(hub.id, hub);
+    }
+
+    /// Makes a closed hub accept local and remote workers again.
+    pub fn reopen_hub(&self, hub: &ServedHub) {
+        hub.dispatch().reopen();
+        self.desk.reopened(hub, &self.post);
+    }
+
+    /// Stops serving peers' calls to a hub.
+    pub fn close_hub(&self, hub: HubId) {
+        self.served.write().unwrap_or_else(PoisonError::into_inner).hubs.remove(&hub);
+    }
+
+    /// Drops all state of a permanently removed task hub.
+    pub fn forget_hub(&self, hub: HubId) {
+        self.close_hub(hub);
+        self.routing.forget(hub);
+    }
+
+    /// Stops serving all calls.
+    pub fn close(&self) {
+        *self.served.write().unwrap_or_else(PoisonError::into_inner) = Served::default();
+    }
+
+    /// A hub that is open or closed here, but not gone.
+    pub fn hub(&self, hub: HubId) -> Option<Arc<ServedHub>> {
+        self.served.read().unwrap_or_else(PoisonError::into_inner).hubs.get(&hub).cloned()
+    }
+
+    /// Sends or buffers a frame. It is lost if the session ends.
+    pub fn send(&self, to: NodeId, kind: Kind) {
+        self.post.send(to, kind);
+    }
+
+    /// Notified while frames are buffered or dispatch has a pending deadline.
+    pub fn alarm(&self) -> Arc<Notify> {
+        Arc::clone(&self.post.alarm)
+    }
+
+    /// Sends buffered frames and due quota requests. To be called a while after each [alarm](Self::alarm).
+    pub fn catch_up(&self) {
+        self.post.catch_up();
+        let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
+        let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
+        drop(served);
+        for dispatch in hubs.iter().map(|hub| hub.dispatch()).filter(|dispatch| !dispatch.is_closed()) {
+            let Some((node, usage)) = dispatch.quota_request() else { continue };
+            if self.agreed().edition() >= LIMITS_SINCE {
+                self.send(node, Kind::QuotaRequest(usage));
+            } else {
+                // No limits exist yet, and each node isolates its own crash suspects.
+                dispatch.refresh_quotas_locally();
+            }
+        }
+    }
+
+    fn grant_quotas(&self, node: NodeId, usage: &Quotas) {
+        if let Some(reply) =
+            self.hub(HubId(usage.hub)).and_then(|hub| hub.dispatch().grant_quotas(node, usage))
+        {
+            self.send(node, Kind::QuotaGrant(reply));
+        }
+    }
+
+    /// Connects a worker of a hub, wherever its partitions are led.
+    pub fn connect(self: &Arc<Self>, hub: &ServedHub, worker: Worker) -> Items {
+        Items::connect(self, hub, worker)
+    }
+
+    pub(super) fn desk(&self) -> &WorkerRegistry {
+        &self.desk
+    }
+
+    /// Notes a worker's response before it is forwarded.
+    pub fn answered(&self, dispatch: &Dispatch, token: &Token) {
+        if !self.is_alone() {
+            self.came_through(self.me, dispatch, token);
+        }
+    }
+
+    /// Handles a response that arrived through `node`. Behind a load balancer its worker may be connected to another
+    /// node, which must free the slot.
+    fn came_through(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
+        let limiter = self.desk.answered(token).filter(|_| dispatch.has_timeouts());
+        // Each node sees only its own deliveries, and would take time in the worker's queue for running time.
+        for (to, hand_out) in limiter.into_iter().flat_map(|limiter| limiter.queued_behind(token)) {
+            if to == self.me {
+                dispatch.queue_advanced(hand_out);
+            } else if self.agreed().edition() >= LIMITS_SINCE {
+                self.send(to, Kind::QueueAdvanced(QueueAdvanced { hub: token.hub.0, hand_out: hand_out.0 }));
+            }
+        }
+        if let Some(holder) = dispatch.holder(token).filter(|holder| *holder != node) {
+            let (hub, token) = (token.hub.0, dispatch.sign(token));
+            self.send(holder, Kind::GivenBack(GivenBack { hub, token, ..GivenBack::default() }));
+        }
+    }
+
+    /// Divides the slots of a hub's workers among the current leaders of its partitions.
+    pub(super) fn divide(&self, hub: HubId) {
+        if !self.is_alone() {
+            let served = self.hub(hub);
+            let leaders = || {
+                let leaders = self.routing.leaders(hub);
+                if let Some(served) = &served {
+                    served
+                        .dispatch()
+                        .set_coordinator(self.routing.coordinator(hub), !leaders.nodes.is_empty());
+                }
+                leaders
+            };
+            self.desk.divide(self.me, hub, leaders, &self.post);
+        }
+    }
+
+    /// See [`WorkerRegistry::pace`].
+    pub(super) fn pace(&self, worker: u64) {
+        self.desk.pace(worker, &self.post);
+    }
+
+    /// Handles a change or loss of these partitions' leaders.
+    fn moved(&self, keys: &[Key]) {
+        hubs_of(keys).into_iter().for_each(|hub| self.divide(hub));
+        for (hub, partition) in keys {
+            if let Some(hub) = self.hub(*hub) {
+                hub.moved(*partition);
+            }
+        }
+    }
+
+    pub(super) fn call(&self, node: NodeId, call: Call) -> Option<Called<'_>> {
+        self.call_with(node, |number| Kind::Call(Call { call: number, ..call }))
+    }
+
+    pub(super) fn call_with(&self, node: NodeId, frame: impl FnOnce(u64) -> Kind) -> Option<Called<'_>> {
+        self.asking.call(&self.post, node, frame)
+    }
+
+    pub(super) fn begins(&self, key: Key, rank: Rank, address: &Address) {
+        let told = self.routing.begins(key, rank, address.clone());
+        self.desk.led_by(key, (rank, self.me));
+        self.tell_all(told, &leads(key, rank, false));
+        self.divide(key.0);
+    }
+
+    pub(super) fn ended(&self, key: Key, rank: Rank) {
+        let told = self.routing.ended(key, rank);
+        self.tell_all(told, &leads(key, rank, true));
+        self.divide(key.0);
+    }
+
+    fn tell_all(&self, told: Vec<NodeId>, leads: &Leads) {
+        for node in told {
+            self.send(node, Kind::Leads(leads.clone()));
+        }
+    }
+
+    /// Announces local leaderships to a new peer, then retracts those that ended meanwhile.
+    fn introduce(&self, node: NodeId) {
+        let said = self.routing.led_here();
+        for (key, rank) in &said {
+            self.send(node, Kind::Leads(leads(*key, *rank, false)));
+        }
+        let still = self.routing.led_here();
+        for (key, rank) in said.iter().filter(|led| !still.contains(led)) {
+            self.send(node, Kind::Leads(leads(*key, *rank, true)));
+        }
+    }
+
+    fn target(&self, hub: HubId, partition: PartitionId) -> Option<Target> {
+        if hub == HubId(0) {
+            let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
+            let (route, admission) = served.catalog.clone().filter(|_| partition == PartitionId(0))?;
+            return Some(Target { route, admission, dispatch: None });
+        }
+        let hub = self.hub(hub)?;
+        let route = hub.route(partition)?;
+        let dispatch = Some(hub.dispatch().clone());
+        Some(Target { route, admission: hub.admission.clone(), dispatch })
+    }
+
+    /// Records a frame's edition. Until it is persisted, rejects frames that could reach the WAL or the tables.
+    fn can_keep(&self, frame: &Frame) -> bool {
+        self.agreed().hear(frame.agreed);
+        frame.agreed <= self.agreed().edition()
+            || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_) | Kind::NodeCall(_)))
+    }
+
+    /// Handles a peer's call to a partition.
+    fn called(&self, from: NodeId, call: &Call) {
+        let target = self.target(HubId(call.hub), PartitionId(call.partition));
+        let home = target.and_then(|target| Some((target.route.at_home(Address::clone)?, target)));
+        let done = match &home {
+            Some((address, target)) => self.pass_on(from, call, (address, target)),
+            None => Err(Unavailable::NotLeading),
+        };
+        if let Err(why) = done {
+            let outcome = match call.request.is_empty() {
+                true => calls::answer(&Err(why)),
+                false => calls::outcome(&Err(why)),
+            };
+            Caller::new(&self.post, from, call, None).say(outcome);
+        }
+    }
+
+    /// Passes a call to the partition, which replies directly.
+    fn pass_on(
+        &self,
+        from: NodeId,
+        call: &Call,
+        (address, target): (&Address, &Target),
+    ) -> Result<(), Unavailable> {
+        let senseless = |why: Malformed| {
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "received a malformed request from a peer");
+            Unavailable::Halted(format!("its node could not decode the request: {why}"))
+        };
+        let enter = || target.admission.enter().ok_or(Unavailable::Overloaded);
+        if call.request.is_empty() {
+            let question = calls::read_question(call.question.clone()).map_err(senseless)?;
+            let caller = Caller::new(&self.post, from, call, None).asking(&question);
+            address.question(Box::new(question), Waiting::elsewhere(enter()?, caller));
+            return Ok(());
+        }
+        let request = calls::read_request(call.request.clone()).map_err(senseless)?;
+        if call.call == 0 {
+            address.send(Event::asked(request, None));
+            return Ok(());
+        }
+        let admitted = enter()?;
+        let answers = target.dispatch.as_ref().and_then(|dispatch| {
+            let token = dispatch.token(&call.token).ok()?;
+            self.came_through(from, dispatch, &token);
+            dispatch.answered(&token);
+            Some((dispatch.clone(), token))
+        });
+        let waiting = Waiting::elsewhere(admitted, Box::new(Caller::new(&self.post, from, call, answers)));
+        address.ask(Box::new(request), waiting);
+        Ok(())
+    }
+
+    /// Handles a node becoming unreachable.
+    fn is_lost(&self, node: NodeId) {
+        self.post.lost(node);
+        let led = self.routing.lost(node);
+        self.asking.lost(node);
+        self.desk.lost(node);
+        let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
+        let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
+        drop(served);
+        hubs.iter().for_each(|hub| hub.watchers().lost(node));
+        self.moved(&led);
+    }
+
+    fn leads(&self, from: NodeId, leads: &Leads) {
+        if self.routing.heard(from, leads) {
+            let key = (HubId(leads.hub), PartitionId(leads.partition));
+            if !leads.ended {
+                self.desk.led_by(key, (Rank { lineage: leads.lineage, term: leads.term }, from));
+                self.with_hub(leads.hub, |hub| hub.dispatch().led_elsewhere(key.1));
+            }
+            self.moved(&[key]);
+        }
+    }
+
+    fn with_hub(&self, hub: u32, then: impl FnOnce(&ServedHub)) {
+        if let Some(hub) = self.hub(HubId(hub)) {
+            then(&hub);
+        }
+    }
+
+    fn with_instance(&self, hub: u32, instance: &str, then: impl FnOnce(&ServedHub, &InstanceId)) {
+        if let Ok(instance) = InstanceId::parse(instance) {
+            self.with_hub(hub, |hub| then(hub, &instance));
+        }
+    }
+
+    /// Whether a peer is authorised to relay requests to this node.
+    fn may(from: NodeId) -> bool {
+        authorize(&Principal::Node(from), Action::Relay, Resource::Node).is_ok()
+    }
+}
+
+impl FrameHandler for Gateway {
+    fn connected(&self, peer: Peer) {
+        if !self.routing.connected(peer.node) {
+            // The peer has restarted, or the end of its last session was missed.
+            self.is_lost(peer.node);
+            self.routing.connected(peer.node);
+        }
+        // The peer may restore a quorum, so requests wait again until the next check.
+        self.set_lost_quorums(BTreeSet::new());
+        self.post.connected(peer.node);
+        self.introduce(peer.node);
+        self.replicas.get().inspect(|replicas| replicas.connected(peer));
+    }
+
+    fn heard(&self, from: NodeId, frame: Frame) {
+        if !Self::may(from) || !self.can_keep(&frame) {
+            return;
+        }
+        match frame.kind {
+            Some(Kind::Leads(ref leads)) => {
+                self.leads(from, leads);
+                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+            }
+            Some(Kind::Leaving(_)) => {
+                self.moved(&self.routing.leads_no_more(from));
+                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+            }
+            Some(Kind::Call(call)) => self.called(from, &call),
+            Some(Kind::NodeCall(call)) => self.accept_node_call(from, call),
+            Some(Kind::Told(told)) => self.asking.told(from, told),
+            Some(Kind::WorkerGone(gone)) => self.desk.far_gone(from, gone.worker),
+            Some(Kind::Work(work)) => self.desk.work(from, work, |hub| self.hub(hub), &self.post),
+            Some(Kind::Worker(worker)) => {
+                self.with_hub(worker.hub, |hub| self.desk.far_worker(from, hub, worker, &self.post));
+            }
+            Some(Kind::GivenBack(back)) => self.with_hub(back.hub, |hub| {
+                if let Ok(token) = hub.dispatch().token(&back.token) {
+                    self.came_through(from, hub.dispatch(), &token);
+                }
+                given_back(hub, &back);
+            }),
+            Some(Kind::QuotaRequest(usage)) => self.grant_quotas(from, &usage),
+            Some(Kind::QuotaGrant(it)) => self.with_hub(it.hub, |hub| hub.dispatch().quotas_granted(&it)),
+            Some(Kind::QueueAdvanced(it)) => {
+                self.with_hub(it.hub, |hub| hub.dispatch().queue_advanced(HandOutId(it.hand_out)));
+            }
+            Some(Kind::Watch(watch)) => {
+                let until = if watch.until_ended { Until::Ended } else { Until::Changed };
+                let watched = |hub: &ServedHub, id: &InstanceId| hub.watchers().watch_from(from, id, until);
+                self.with_instance(watch.hub, &watch.instance, watched);
+            }
+            Some(Kind::Unwatch(watch)) => {
+                let unwatched = |hub: &ServedHub, id: &InstanceId| hub.watchers().unwatch_from(from, id);
+                self.with_instance(watch.hub, &watch.instance, unwatched);
+            }
+            Some(Kind::Changed(changed)) => {
+                let woken = |hub: &ServedHub, id: &InstanceId| hub.watchers().wake(id, changed.ended);
+                self.with_instance(changed.hub, &changed.instance, woken);
+            }
+            Some(
+                Kind::Raft(_)
+                | Kind::Rows(_)
+                | Kind::RowsTaken(_)
+                | Kind::CatalogMoved(_)
+                | Kind::Hears(_)
+                | Kind::Hold(_)
+                | Kind::AsksLease(_)
+                | Kind::GrantsLease(_)
+                | Kind::Begins(_)
+                | Kind::Began(_),
+            ) => {
+                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+            }
+            // A frame from a later version.
+            None => {}
+        }
+    }
+
+    fn lost(&self, peer: Peer) {
+        self.is_lost(peer.node);
+        self.replicas.get().inspect(|replicas| replicas.lost(peer));
+    }
+
+    fn removed(&self) {
+        self.able.get().inspect(|(serving, _)| serving.revoke());
+        self.removed.send_replace(true);
+    }
+}
+
+fn leads((hub, partition): Key, rank: Rank, ended: bool) -> Leads {
+    Leads { hub: hub.0, partition: partition.0, lineage: rank.lineage, term: rank.term, ended }
+}

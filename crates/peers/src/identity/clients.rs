@@ -1,0 +1,19 @@
+//! Issues a server certificate for the client listeners from the cluster's CA.
+//!
+//! It identifies the server to clients and grants no access.
+
+use std::time::Duration;
+
+use runtime::observe::codes;
+
+use super::files::Files;
+use super::{NodeCredentials, Unusable};
+use crate::Refusal;
+
+/// Issues a certificate for these host names and addresses. The directory must have the CA key.
+pub fn certificate(files: &Files, names: &[String], now: Duration) -> Result<NodeCredentials, Refusal> {
+    let authority = files.needed_authority(&files.of_a_node()?)?;
+    let unusable = |error: Unusable| Refusal::new(&codes::PARAMETER_INVALID, error.to_string());
+    let (certificate, key) = authority.sign_for_clients(names, now).map_err(unusable)?;
+    Ok(NodeCredentials { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })
+}

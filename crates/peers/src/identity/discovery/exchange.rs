@@ -1,0 +1,177 @@
+//! One bootstrap request and its reply, on the peer port.
+//!
+//! The server reveals nothing before it has checked the client's proof, and the client trusts no reply without the
+//! server's.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::NodeId;
+use runtime::observe::codes;
+use rustls::ClientConfig;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+
+use super::decision::Status;
+use super::secret::{Secret, SecretFile};
+use crate::Refusal;
+use crate::identity::admission::{self, Answer, JoinCredential, Joins};
+use crate::identity::joining::{self, ANSWER_BYTES_MAX, ANSWERED_WITHIN};
+use crate::net::handshake::HandshakeError;
+use crate::net::wire::{GREETING_BYTES_MAX, Incoming, say};
+use crate::net::{Connector, tls};
+
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Request {
+    #[prost(bytes = "vec", tag = "1")]
+    proof: Vec<u8>,
+    /// Absent in a probe.
+    #[prost(message, optional, tag = "2")]
+    join: Option<admission::Request>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Reply {
+    /// Empty if the request's proof was not accepted.
+    #[prost(bytes = "vec", tag = "1")]
+    proof: Vec<u8>,
+    #[prost(message, required, tag = "2")]
+    pub status: Status,
+    #[prost(message, optional, tag = "3")]
+    pub admission: Option<Answer>,
+    /// In PEM, for an admitted node, so that it can admit others.
+    #[prost(string, tag = "4")]
+    pub ca_key: String,
+}
+
+pub(super) struct Client {
+    pub(super) connector: Connector,
+    pub(super) tls: Arc<ClientConfig>,
+    pub(super) secret: Secret,
+}
+
+impl Client {
+    pub(super) async fn probe(&self, address: &str) -> Result<Status, Refusal> {
+        Ok(self.call(address, None).await?.status)
+    }
+
+    pub(super) async fn call(
+        &self,
+        address: &str,
+        join: Option<admission::Request>,
+    ) -> Result<Reply, Refusal> {
+        let limit = if join.is_some() { ANSWERED_WITHIN } else { PROBE_TIMEOUT };
+        let reply =
+            timeout(limit, Box::pin(self.exchange(address, join))).await.unwrap_or(Err(HandshakeError::Late));
+        reply.map_err(|error| match error {
+            HandshakeError::Refused(why) | HandshakeError::RefusedBy(why) => {
+                Refusal::new(why.code, format!("{address}: {}", why.text))
+            }
+            other => joining::refusal(address, other),
+        })
+    }
+
+    async fn exchange(
+        &self,
+        address: &str,
+        join: Option<admission::Request>,
+    ) -> Result<Reply, HandshakeError> {
+        let stream = self.connector.connect(address).await.map_err(HandshakeError::Broken)?;
+        let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
+        let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+        let proofs = self.secret.proofs(stream.get_ref().1).map_err(HandshakeError::Broken)?;
+        say(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join })
+            .await
+            .map_err(tls::trouble)?;
+        let reply: Reply = Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
+        if proofs.server == reply.proof[..] {
+            Ok(reply)
+        } else {
+            Err(HandshakeError::Refused(wrong_secret()))
+        }
+    }
+}
+
+fn wrong_secret() -> Refusal {
+    Refusal::new(&codes::BOOTSTRAP_SECRET, "the peer and this node do not have the same bootstrap secret")
+}
+
+/// An inbound request whose proof is valid.
+pub(super) struct Authenticated {
+    stream: TlsStream<TcpStream>,
+    join: Option<admission::Request>,
+    reply: Reply,
+}
+
+impl Authenticated {
+    pub(super) async fn read(
+        mut stream: TlsStream<TcpStream>,
+        secret: Option<&SecretFile>,
+    ) -> Result<Self, HandshakeError> {
+        let request =
+            timeout(PROBE_TIMEOUT, Incoming::new(GREETING_BYTES_MAX).hear::<Request>(&mut stream)).await;
+        let Request { proof, join } = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+        let proofs = secret.ok_or_else(wrong_secret).and_then(SecretFile::read).and_then(|secret| {
+            secret
+                .proofs(stream.get_ref().1)
+                .ok()
+                .filter(|it| it.client == proof[..])
+                .ok_or_else(wrong_secret)
+        });
+        match proofs {
+            Ok(proofs) => Ok(Self {
+                stream,
+                join,
+                reply: Reply { proof: proofs.server.as_bytes().to_vec(), ..Reply::default() },
+            }),
+            Err(why) => {
+                send(&mut stream, &Reply::default()).await?;
+                Err(HandshakeError::Refused(why))
+            }
+        }
+    }
+
+    pub(super) async fn respond(&mut self, status: Status) -> Result<(), HandshakeError> {
+        self.reply.status = status;
+        send(&mut self.stream, &self.reply).await
+    }
+}
+
+async fn send(stream: &mut TlsStream<TcpStream>, reply: &Reply) -> Result<(), HandshakeError> {
+    let sending = async {
+        say(&mut *stream, reply).await?;
+        stream.shutdown().await
+    };
+    timeout(PROBE_TIMEOUT, sending).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)
+}
+
+impl Joins {
+    /// Serves a bootstrap request as a member. Returns the node that it admitted, if any.
+    pub(crate) async fn serve_bootstrap(
+        &self,
+        stream: TlsStream<TcpStream>,
+        nodes: BTreeMap<NodeId, String>,
+    ) -> Result<Option<NodeId>, HandshakeError> {
+        let mut call = Authenticated::read(stream, self.secret.as_ref()).await?;
+        let mut outcome = Ok(None);
+        if let Some(request) = call.join.take() {
+            match self.admit(request, nodes, JoinCredential::BootstrapSecret).await {
+                Ok((node, answer)) => {
+                    call.reply.ca_key = self.authority().map_err(HandshakeError::Refused)?.key_pem();
+                    (call.reply.admission, outcome) = (Some(answer), Ok(Some(node)));
+                }
+                Err(why) => {
+                    call.reply.admission = Some(Answer::refused(&why));
+                    outcome = Err(HandshakeError::Refused(why));
+                }
+            }
+        }
+        call.respond(Status { cluster: self.kept.cluster.to_string(), ..Status::default() }).await?;
+        outcome
+    }
+}

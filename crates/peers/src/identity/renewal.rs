@@ -1,0 +1,179 @@
+//! Renews a node's certificate, for the same key, in its last year.
+//!
+//! A node with the CA key signs its own. Others try their known peers and present the old certificate, which
+//! may be expired. A cluster whose certificates have all expired therefore recovers once a node with the CA
+//! key starts.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::id::NodeId;
+use platform::Clock;
+use runtime::observe::codes;
+use runtime::observe::metrics::{Certificate, Metrics};
+use rustls::pki_types::CertificateDer;
+use tokio::time::timeout;
+
+use super::admission::Request;
+use super::files::{Files, NodeRecord};
+use super::joining::{ANSWERED_WITHIN, ask, refusal};
+use super::validity::{begins_after, end_of, is_signed};
+use super::{Identity, certificate, is_for};
+use crate::Refusal;
+use crate::net::Connector;
+use crate::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
+
+/// How long before expiry a certificate is renewed.
+const EARLY: Duration = Duration::from_secs(365 * 86_400);
+/// The interval between expiry checks.
+const LOOK_EVERY: Duration = Duration::from_secs(3_600);
+/// The interval once the certificate has expired and peers reject it.
+const HURRY: Duration = Duration::from_secs(5);
+/// The minimum interval between warnings about failed renewals.
+const TELL_EVERY: Duration = Duration::from_secs(60);
+
+/// Renews this node's certificate when it is due.
+#[derive(Debug)]
+pub struct Renewing {
+    /// The node's identity files.
+    pub files: Files,
+    /// The node's record.
+    pub kept: NodeRecord,
+    /// The live identity that presents the certificate.
+    pub identity: Arc<Identity>,
+    /// Connects to peers.
+    pub way: Connector,
+    /// The clock for certificate validity.
+    pub clock: Arc<dyn Clock>,
+}
+
+impl Renewing {
+    /// Checks periodically until cancelled. `nodes` returns the peers' current addresses.
+    pub async fn run(self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
+        let mut told_at = None;
+        loop {
+            let looked = self.look(nodes()).await;
+            self.tell(&metrics);
+            // Renewal starts a year early, so failures matter only near expiry.
+            let is_soon = metrics.certificates.is_soon(Certificate::Node, self.clock.wall());
+            let now = self.clock.monotonic();
+            if let Err(why) = looked
+                && is_soon
+                && told_at.is_none_or(|at| at + TELL_EVERY <= now)
+            {
+                told_at = Some(now);
+                tracing::warn!(code = why.code.id, %why, "failed to renew the node certificate");
+            }
+            let has_ended = self.ends() <= self.clock.wall();
+            tokio::time::sleep(if has_ended { HURRY } else { LOOK_EVERY }).await;
+        }
+    }
+
+    /// Exports the expiry times of the node and CA certificates.
+    fn tell(&self, metrics: &Metrics) {
+        metrics.certificates.ends(Certificate::Node, Some(self.ends()));
+        metrics.certificates.ends(Certificate::Authority, end_of(&self.identity.ca));
+    }
+
+    fn ends(&self) -> Duration {
+        end_of(&self.identity.shown.now()).unwrap_or_default()
+    }
+
+    /// Renews the certificate if it is due.
+    pub async fn look(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), Refusal> {
+        if self.is_good() || self.sign_here()? {
+            return Ok(());
+        }
+        let mut last = Refusal::new(&codes::PEER_UNREACHABLE, "no other node is known");
+        for (_, address) in nodes.into_iter().filter(|(node, _)| *node != self.kept.node) {
+            match self.ask(&address).await {
+                Ok(()) => return Ok(()),
+                Err(why) => last = why,
+            }
+        }
+        let text = format!("no node with the CA key (ca.key) signed it; last error: {last}");
+        Err(Refusal::new(&codes::CERTIFICATE_ENDS, text))
+    }
+
+    fn is_good(&self) -> bool {
+        self.clock.wall() + EARLY < self.ends() && !self.is_of_the_future()
+    }
+
+    /// Whether the issuer's clock was far ahead. If the local time precedes even the CA certificate, the
+    /// local clock is the wrong one.
+    fn is_of_the_future(&self) -> bool {
+        let now = self.clock.wall();
+        begins_after(&self.identity.shown.now(), now) && !begins_after(&self.identity.ca, now)
+    }
+
+    /// Renews locally if it is due and this node has the CA key. Returns whether the certificate is now up to
+    /// date.
+    pub fn sign_here(&self) -> Result<bool, Refusal> {
+        if self.is_good() {
+            return Ok(true);
+        }
+        let Some(authority) = self.files.authority(&self.kept)? else { return Ok(false) };
+        let key = self.files.own_key()?;
+        let signed = authority.sign(self.kept.node, &key.public, self.clock.wall());
+        let signed = signed.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
+        self.take(&signed, &key.public)?;
+        Ok(true)
+    }
+
+    async fn ask(&self, address: &str) -> Result<(), Refusal> {
+        let key = self.files.own_key()?;
+        let request = Request {
+            protocol: PROTOCOL_OLDEST,
+            edition: PROTOCOL,
+            public_key: key.public.clone(),
+            certificate: self.identity.shown.now().to_vec(),
+            ..Request::default()
+        };
+        let any_node = (self.identity.fingerprint(), None);
+        let asking = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
+        let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} timed out"));
+        let answer = timeout(ANSWERED_WITHIN, asking).await.map_err(late)?;
+        let answer = answer.map_err(|trouble| refusal(address, trouble))?;
+        if !answer.code.is_empty() {
+            return Err(Refusal::told(&answer.code, &answer.text));
+        }
+        self.take(&answer.certificate, &key.public)
+    }
+
+    /// Persists a new certificate and starts presenting it.
+    pub(super) fn take(&self, pem: &str, public_key: &[u8]) -> Result<(), Refusal> {
+        let nonsense = |why: &str| Refusal::new(&codes::PEER_NONSENSE, format!("the new certificate {why}"));
+        let new = certificate("the new certificate", pem).map_err(|why| nonsense(&why.to_string()))?;
+        if !is_for(&new, self.kept.cluster, self.kept.node) || !is_signed(&new, &self.identity.ca, public_key)
+        {
+            return Err(nonsense("is not for this node, or was not issued by its CA"));
+        }
+        if end_of(&new) <= Some(self.ends()) && !self.is_of_the_future() {
+            return Err(nonsense("expires no later than the old one"));
+        }
+        self.files.keep_certificate(pem)?;
+        self.identity.shown.renew(new);
+        tracing::info!(node = self.kept.node.0, "renewed the node certificate");
+        Ok(())
+    }
+}
+
+/// The certificate that a node presents, replaceable at run time.
+#[derive(Debug, Clone)]
+pub(crate) struct Shown(Arc<Mutex<CertificateDer<'static>>>);
+
+impl Shown {
+    pub(super) fn new(certificate: CertificateDer<'static>) -> Self {
+        Self(Arc::new(Mutex::new(certificate)))
+    }
+
+    /// The current certificate.
+    pub(crate) fn now(&self) -> CertificateDer<'static> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn renew(&self, certificate: CertificateDer<'static>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = certificate;
+    }
+}

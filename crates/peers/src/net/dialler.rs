@@ -1,0 +1,164 @@
+//! Dials one peer whenever there is no session with it.
+//!
+//! Retries use jittered backoff, so that both sides do not redial simultaneously, and the node with the
+//! higher id waits slightly longer. If the direct path fails, a relay is used until a direct connection
+//! replaces it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::id::NodeId;
+use platform::Entropy;
+use runtime::observe::codes;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::client::TlsStream;
+
+use super::handshake::{Dialled, Greeted, HandshakeError};
+use super::relay;
+use super::session;
+use super::sessions::{Addresses, Shared};
+use super::tls;
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Interval between direct attempts while relayed, in multiples of `silence_max`.
+const DETOUR: u32 = 2;
+/// The extra delay of the node with the higher id before each attempt, in addition to the backoff.
+const YIELDED: Duration = Duration::from_millis(300);
+
+/// Runs until the node leaves the peer list.
+pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Receiver<Addresses>) {
+    let mut pause = Duration::ZERO;
+    // The relayed session, which ends with this dialler.
+    let mut detours = JoinSet::new();
+    loop {
+        shared.table.lacks_straight(node).await;
+        while detours.try_join_next().is_some() {}
+        let before = shared.table.is_detour(node);
+        let yielded = if shared.own.identity.node < node { Duration::ZERO } else { YIELDED };
+        let pausing = if before.is_some() { shared.settings.silence_max * DETOUR } else { pause };
+        tokio::time::sleep(drawn(&*shared.entropy, pausing) + yielded).await;
+        let nodes = addresses.borrow().clone();
+        let Some(address) = nodes.get(&node) else { return };
+        let found = shared.way.first_hop(address).find().await;
+        if shared.table.is_detour(node) != before {
+            continue;
+        }
+        let began = shared.clock.monotonic();
+        let stream = match found {
+            Ok(()) => connect(&shared, address).await,
+            Err(error) => Err(HandshakeError::Broken(error)),
+        };
+        match greet(&shared, stream, Dialled { node, is_detour: false }).await {
+            Ok(greeted) => {
+                shared.quiet.forget(node);
+                run_session(&shared, greeted).await;
+                let lived = shared.clock.monotonic().saturating_sub(began);
+                pause = if lived > PAUSE_MAX { PAUSE_MIN } else { longer(pause) };
+            }
+            Err(trouble) => {
+                pause = longer(pause);
+                shared.quiet.tell_dialled(node, address, &trouble);
+                if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
+                {
+                    shared.hears.removed();
+                }
+                let is_cut_off =
+                    matches!(trouble, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
+                if is_cut_off && let Some(greeted) = take_detour(&shared, node, &nodes).await {
+                    let shared = Arc::clone(&shared);
+                    detours.spawn(async move { run_session(&shared, greeted).await });
+                }
+            }
+        }
+    }
+}
+
+/// Runs a session and logs its start and end.
+pub(super) async fn run_session<S>(shared: &Shared, greeted: Greeted<S>)
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let (node, name) = (greeted.place.peer.node.0, greeted.name.clone());
+    tracing::info!(node, name, "peer session established");
+    let why = session::run(greeted, Arc::clone(&shared.hears), shared.settings.silence_max).await;
+    match why {
+        session::Why::Closed => tracing::info!(node, name, "peer session closed"),
+        session::Why::Silent(_)
+        | session::Why::Stalled(_)
+        | session::Why::Ended
+        | session::Why::Broken(_)
+        | session::Why::Nonsense(_) => {
+            tracing::warn!(code = codes::PEER_LOST.id, node, name, %why, "peer session lost");
+        }
+    }
+}
+
+async fn connect(shared: &Shared, address: &str) -> Result<TcpStream, HandshakeError> {
+    let connecting = timeout(shared.settings.silence_max, shared.way.connect(address));
+    connecting.await.map_err(|_| HandshakeError::Late)?.map_err(HandshakeError::Broken)
+}
+
+async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
+    shared: &Shared,
+    stream: Result<S, HandshakeError>,
+    dialled: Dialled,
+) -> Result<Greeted<TlsStream<S>>, HandshakeError> {
+    let stream = stream?;
+    let greeting = async {
+        let connector = tokio_rustls::TlsConnector::from(Arc::clone(&shared.dialling));
+        let stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
+        shared.own.greet(stream, certificate.map(|it| it.into_owned()), Some(dialled), &shared.table).await
+    };
+    timeout(shared.settings.greeting_max(), greeting).await.map_err(|_| HandshakeError::Late)?
+}
+
+/// Opens a session through a third node that reaches both ends.
+async fn take_detour(
+    shared: &Shared,
+    node: NodeId,
+    nodes: &Addresses,
+) -> Option<Greeted<TlsStream<TlsStream<TcpStream>>>> {
+    let (carrier, stream) = relay::find(shared, node, nodes).await?;
+    let greeted = greet(shared, Ok(stream), Dialled { node, is_detour: true }).await.ok()?;
+    let (node, carrier) = (node.0, carrier.0);
+    tracing::warn!(code = codes::PEER_DETOUR.id, node, carrier, "connected to a peer through a relay node");
+    Some(greeted)
+}
+
+fn longer(pause: Duration) -> Duration {
+    (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
+}
+
+/// Jitters a delay to between half and all of it.
+fn drawn(entropy: &dyn Entropy, pause: Duration) -> Duration {
+    let half = pause / 2;
+    let millis = u64::try_from(half.as_millis()).unwrap_or(0);
+    half + Duration::from_millis(entropy.next_u64().checked_rem(millis + 1).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimEntropy;
+
+    use super::*;
+
+    #[test]
+    fn backoff_grows_to_its_limit_with_jitter() {
+        let mut pauses = vec![PAUSE_MIN];
+        while let Some(last) = pauses.last().copied().filter(|last| *last < PAUSE_MAX) {
+            pauses.push(longer(last));
+        }
+        assert_eq!(pauses.len(), 6, "{pauses:?}");
+        let entropy = SimEntropy::new(1);
+        let found: Vec<_> = (0..20).map(|_| drawn(&entropy, PAUSE_MAX)).collect();
+        assert!(found.iter().all(|pause| (PAUSE_MAX / 2..=PAUSE_MAX).contains(pause)));
+        assert!(found.windows(2).any(|pair| pair[0] != pair[1]));
+        assert_eq!(drawn(&entropy, Duration::ZERO), Duration::ZERO);
+    }
+}

@@ -1,0 +1,233 @@
+//! Runs one session: delivers received frames, writes queued ones and closes on timeout.
+//!
+//! Each direction has its own task, so that neither can starve the other.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use partition::runner::handle::BatchGuard;
+use prost::Message as _;
+use runtime::transport::frame::FRAME_BYTES_MAX;
+use runtime::transport::frame::Frame;
+use runtime::transport::links::{FrameHandler, Peer};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::timeout;
+
+use super::handshake::Greeted;
+use super::lanes::{Lanes, Phase};
+use super::table::Place;
+use super::wire::{Incoming, put_sign_of_life};
+
+/// Keepalives per failure timeout.
+const BEATS: u32 = 4;
+/// The write timeout for a live peer that does not read, in multiples of the failure timeout.
+const STALLED: u32 = 5;
+/// A buffer that has grown beyond this for a large frame is freed.
+const BUFFER_KEPT_MAX: usize = 1 << 20;
+/// Yield after this many bytes. A thread that encrypts does not poll the node's other sockets, and the runtime would
+/// let it run for megabytes.
+const LONG_BYTES: usize = 32 << 10;
+/// Bytes encrypted at once. Deliberately not a multiple of the page size: TLS copies them behind a five-byte header,
+/// and AMD's Zen 3 copies several times slower when the page offsets are that close.
+const PIECE_BYTES: usize = 2 * LONG_BYTES - 128;
+
+/// Why a session ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Why {
+    /// Nothing was received within the timeout.
+    #[error("nothing received for {0:?}")]
+    Silent(Duration),
+    /// The peer has stopped reading.
+    #[error("writes blocked for {0:?}")]
+    Stalled(Duration),
+    /// The peer closed the session.
+    #[error("the peer closed the connection")]
+    Ended,
+    /// This node closed the session.
+    #[error("this node closed the connection")]
+    Closed,
+    /// The stream broke.
+    #[error("{0}")]
+    Broken(#[from] io::Error),
+    /// A frame cannot be read.
+    #[error("malformed frame: {0}")]
+    Nonsense(#[from] prost::DecodeError),
+}
+
+/// Announces the session's loss on drop, before its table entry is released.
+struct Announced<'a> {
+    hears: &'a dyn FrameHandler,
+    place: Place,
+}
+
+impl Drop for Announced<'_> {
+    fn drop(&mut self) {
+        self.hears.lost(self.place.peer.clone());
+    }
+}
+
+/// Runs a session to its end.
+pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
+    greeted: Greeted<S>,
+    hears: Arc<dyn FrameHandler>,
+    silence_max: Duration,
+) -> Why {
+    let Greeted { stream, mut incoming, place, name: _ } = greeted;
+    incoming.set_bytes_max(FRAME_BYTES_MAX);
+    let lanes = Arc::clone(&place.lanes);
+    let peer = place.peer.clone();
+    hears.connected(peer.clone());
+    let announced = Announced { hears: &*hears, place };
+    let (reading, writing) = tokio::io::split(stream);
+    // The writer task ends with this one.
+    let mut talking = JoinSet::new();
+    talking.spawn(talk(writing, Arc::clone(&lanes), silence_max));
+    let why = tokio::select! {
+        biased;
+        () = lanes.cut() => Why::Closed,
+        Some(Ok(why)) = talking.join_next() => why,
+        why = listen(reading, incoming, &*hears, &peer, silence_max) => why,
+    };
+    talking.shutdown().await;
+    drop(announced);
+    why
+}
+
+async fn listen<S: AsyncRead>(
+    mut reading: ReadHalf<S>,
+    mut incoming: Incoming,
+    hears: &dyn FrameHandler,
+    peer: &Peer,
+    silence_max: Duration,
+) -> Why {
+    let mut read = 0;
+    loop {
+        if let Err(why) = hear_all(&mut incoming, hears, peer) {
+            return why;
+        }
+        match timeout(silence_max, incoming.fill(&mut reading)).await {
+            Ok(Ok(0)) => return Why::Ended,
+            Ok(Ok(bytes)) => read += bytes,
+            Ok(Err(error)) => return Why::Broken(error),
+            Err(_) => return Why::Silent(silence_max),
+        }
+        if read >= 2 * LONG_BYTES {
+            read = 0;
+            yield_now().await;
+        }
+    }
+}
+
+fn hear_all(incoming: &mut Incoming, hears: &dyn FrameHandler, peer: &Peer) -> Result<(), Why> {
+    // Many partitions send small frames together; wake their runner only once.
+    let _gathering = BatchGuard::begin();
+    while let Some(bytes) = incoming.take()? {
+        let frame = Frame::decode(bytes)?;
+        // Skip keepalives and frames from a later version.
+        if frame.kind.is_some() {
+            hears.heard(peer.node, frame);
+        }
+    }
+    Ok(())
+}
+
+async fn talk<S: AsyncWrite>(mut writing: WriteHalf<S>, lanes: Arc<Lanes>, silence_max: Duration) -> Why {
+    let mut batch = BytesMut::new();
+    loop {
+        let phase = match timeout(silence_max / BEATS, lanes.next(&mut batch)).await {
+            Ok(phase) => phase,
+            Err(_) => {
+                put_sign_of_life(&mut batch);
+                Phase::Open
+            }
+        };
+        if let Err(why) = write(&mut writing, &batch, silence_max * STALLED).await {
+            return why;
+        }
+        if phase != Phase::Open {
+            // The connection closes anyway, so the TLS shutdown is best effort.
+            drop(timeout(silence_max, writing.shutdown()).await);
+            return Why::Closed;
+        }
+        batch.clear();
+        if batch.capacity() > BUFFER_KEPT_MAX {
+            batch = BytesMut::new();
+        }
+    }
+}
+
+/// Writes all bytes, unless progress stalls.
+async fn write<S: AsyncWrite>(
+    writing: &mut WriteHalf<S>,
+    mut rest: &[u8],
+    stalled_max: Duration,
+) -> Result<(), Why> {
+    let stalled = |_| Why::Stalled(stalled_max);
+    while !rest.is_empty() {
+        let piece = rest.get(..PIECE_BYTES).unwrap_or(rest);
+        let written = timeout(stalled_max, writing.write(piece)).await.map_err(stalled)??;
+        if written == 0 {
+            return Err(Why::Ended);
+        }
+        rest = rest.get(written..).unwrap_or_default();
+        if written >= LONG_BYTES {
+            yield_now().await;
+        }
+    }
+    Ok(timeout(stalled_max, writing.flush()).await.map_err(stalled)??)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::sync::Mutex;
+    use std::task::{Context, Poll};
+
+    use runtime::transport::frame::{Kind, Raft};
+    use runtime::transport::links::Lane;
+
+    use super::*;
+
+    /// Records each write separately.
+    #[derive(Clone, Default)]
+    struct Writes(Arc<Mutex<Vec<Vec<u8>>>>);
+
+    impl AsyncWrite for Writes {
+        fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            self.0.lock().unwrap().push(bytes.to_vec());
+            Poll::Ready(Ok(bytes.len()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    #[tokio::test]
+    async fn queued_heartbeats_of_many_groups_share_one_write() {
+        const GROUPS: u32 = 300;
+        let (lanes, writes) = (Arc::new(Lanes::new()), Writes::default());
+        let (_, writing) = tokio::io::split(tokio::io::join(tokio::io::empty(), writes.clone()));
+        let talking = tokio::spawn(talk(writing, Arc::clone(&lanes), Duration::from_secs(3_600)));
+        yield_now().await;
+        for partition in 0..GROUPS {
+            let beat = Raft { partition, bytes: vec![7; 32].into(), ..Raft::default() };
+            assert!(lanes.push(Lane::Urgent, Kind::Raft(beat).into()));
+        }
+        lanes.advance(Phase::Draining);
+        assert!(matches!(talking.await.unwrap(), Why::Closed));
+        let written = writes.0.lock().unwrap().clone();
+        assert_eq!(written.len(), 1);
+        let mut incoming = Incoming::new(FRAME_BYTES_MAX);
+        incoming.fill(&mut &written[0][..]).await.unwrap();
+        let frames = std::iter::from_fn(|| incoming.take().unwrap()).count();
+        assert_eq!(u32::try_from(frames), Ok(GROUPS));
+    }
+}

@@ -1,0 +1,577 @@
+//! Routes commands and queries to a partition's leader, local or remote.
+//!
+//! Without a leader, a request waits for a while. It is retried after a "not the leader" rejection, and after
+//! an unknown outcome if the next leader can deduplicate it (`request_ids`).
+
+use std::cell::Cell;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::id::{Epoch, InstanceId, NodeId};
+use futures_util::future::join_all;
+use partition::address::{Address, Outcomes, Waiting};
+use partition::core::Halt;
+use partition::dispatch::{Dispatch, Token};
+use partition::executor::LeadershipListener;
+use partition::mailbox::Admission;
+use partition::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
+use runtime::observe::codes;
+use runtime::transport::frame;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
+
+use super::calls::{self, Malformed};
+use super::gateway::Gateway;
+use super::hold;
+use super::request_ids::{RequestIds, is_sent_again};
+use super::routing::{Key, Leading, Rank};
+use crate::hold::LEADER_WAIT;
+
+/// Covers up to two seconds to detect a lost leader, plus the election.
+const ELECTION_MAX: Duration = Duration::from_secs(3);
+/// A frame may have been lost if its session ends within this time.
+const SESSION_DOUBTED: Duration = Duration::from_secs(30);
+/// How long an abandoned item waits for its leader to become reachable.
+const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
+/// How long to wait for a replaced leader's reply. It may know a call's outcome, which its successor does not.
+const LAST_WORD_WAIT: Duration = Duration::from_secs(1);
+/// Delay before retrying a node that replied that it is not the leader.
+const AGAIN: Duration = Duration::from_millis(50);
+
+/// A cloneable route to one partition's leader.
+#[derive(Debug, Clone)]
+pub struct Route {
+    key: Key,
+    leading: watch::Receiver<Leading>,
+    gateway: Arc<Gateway>,
+    /// Why the partition will have no leader until a restart.
+    halted: Arc<OnceLock<String>>,
+}
+
+/// A command or query for a partition.
+pub trait Asked: Clone + Send + Sync + 'static {
+    /// The reply type.
+    type Told: Send + 'static;
+    /// The error for a lost reply.
+    const LOST: Unavailable;
+
+    fn post(self: Box<Self>, address: &Address, waiting: Waiting<Self::Told>);
+    fn put(&self, call: &mut frame::Call);
+    fn read(told: Bytes) -> Result<Result<Self::Told, Unavailable>, Malformed>;
+    /// Whether it is safe to retry. Call this before the first attempt.
+    fn may_repeat(&mut self, numbering: &RequestIds) -> bool;
+    /// Marks it as the retry of an attempt that may have been applied.
+    fn is_repeated(&mut self);
+}
+
+impl Asked for Request {
+    type Told = Outcome;
+    const LOST: Unavailable = Unavailable::Unknown;
+
+    fn post(self: Box<Self>, address: &Address, waiting: Waiting<Outcome>) {
+        address.ask(self, waiting);
+    }
+
+    fn put(&self, call: &mut frame::Call) {
+        call.request = calls::request(self);
+    }
+
+    fn read(told: Bytes) -> Result<Result<Outcome, Unavailable>, Malformed> {
+        calls::read_outcome(told)
+    }
+
+    fn may_repeat(&mut self, numbering: &RequestIds) -> bool {
+        match self {
+            Self::Partition(command) => numbering.number(command),
+            Self::Catalog(command) => command.request().is_some(),
+        }
+    }
+
+    fn is_repeated(&mut self) {
+        match self {
+            Self::Partition(command) => is_sent_again(command),
+            Self::Catalog(_) => {}
+        }
+    }
+}
+
+impl Asked for Query {
+    type Told = QueryResult;
+    const LOST: Unavailable = Unavailable::NotLeading;
+
+    fn post(self: Box<Self>, address: &Address, waiting: Waiting<QueryResult>) {
+        address.question(self, waiting);
+    }
+
+    fn put(&self, call: &mut frame::Call) {
+        call.question = calls::question(self);
+    }
+
+    fn read(told: Bytes) -> Result<Result<QueryResult, Unavailable>, Malformed> {
+        calls::read_answer(told)
+    }
+
+    fn may_repeat(&mut self, _: &RequestIds) -> bool {
+        true
+    }
+
+    fn is_repeated(&mut self) {}
+}
+
+/// The delivery that a command completes.
+#[derive(Debug, Clone, Copy)]
+pub struct Answered<'a> {
+    pub dispatch: &'a Dispatch,
+    pub token: &'a Token,
+}
+
+enum Posted<A: Asked> {
+    /// Sent to the local replica. In a cluster, a copy is kept for retries.
+    Here(oneshot::Receiver<Result<A::Told, Unavailable>>, Option<Box<A>>),
+    /// Not sent, because this node is not the leader.
+    Back(Box<A>),
+}
+
+/// A query or command in flight.
+struct Going<'a, A> {
+    admission: &'a Admission,
+    asked: Box<A>,
+    answered: Option<Answered<'a>>,
+    may_repeat: bool,
+    /// When to stop waiting for a leader.
+    held_until: Instant,
+    /// The retry deadline. It counts from before the attempt that may have been applied, so that a process pause cannot
+    /// extend it.
+    repeat_until: Instant,
+}
+
+impl<A> Going<'_, A> {
+    /// The deadline for further attempts.
+    fn until(&self, may_have_happened: bool) -> Instant {
+        if may_have_happened { self.held_until.min(self.repeat_until) } else { self.held_until }
+    }
+
+    /// Whether this error may be retried with another leader.
+    fn goes_on(&self, why: &Unavailable) -> bool {
+        match why {
+            Unavailable::NotLeading | Unavailable::NotServing => true,
+            Unavailable::Unknown => self.may_repeat,
+            Unavailable::Overloaded
+            | Unavailable::Halted(_)
+            | Unavailable::Frozen
+            | Unavailable::DiskFull
+            | Unavailable::Undeliverable { .. }
+            | Unavailable::TooLarge { .. } => false,
+        }
+    }
+}
+
+impl Route {
+    pub(super) fn new(key: Key, leading: watch::Receiver<Leading>, gateway: Arc<Gateway>) -> Self {
+        Self { key, leading, gateway, halted: Arc::default() }
+    }
+
+    /// Records that the local replica has halted or failed to open. In a single-node deployment, calls then fail
+    /// instead of waiting for an election.
+    pub fn halted_here(&self, why: &Halt) {
+        if self.gateway.is_alone() {
+            self.halted.get_or_init(|| why.to_string());
+        }
+    }
+
+    /// Fails if the partition is known to have halted.
+    pub fn check(&self) -> Result<(), Unavailable> {
+        self.halted.get().map_or(Ok(()), |why| Err(Unavailable::Halted(why.clone())))
+    }
+
+    /// Waits until local leadership equals `here`. Never returns if that cannot happen.
+    pub async fn until_here(&self, here: bool) {
+        let mut leading = self.leading.clone();
+        let is = |leading: &Leading| matches!(leading, Leading::Here { .. }) == here;
+        if leading.wait_for(is).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Waits until a node leads.
+    pub async fn until_at(&self, node: NodeId) {
+        self.until_led_by(|leader| leader == node).await;
+    }
+
+    /// Waits until a node other than `node` leads, for as long as an election may take.
+    pub async fn await_other_than(&self, node: NodeId) {
+        // The caller rechecks the leader whether or not this times out.
+        let _late = tokio::time::timeout(ELECTION_MAX, self.until_led_by(|leader| leader != node)).await;
+    }
+
+    /// Waits until a matching node leads.
+    async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
+        let (mut leading, me) = (self.leading.clone(), self.gateway.me());
+        let is = |leading: &Leading| match leading {
+            Leading::Here { .. } => is_meant(me),
+            Leading::At { node, .. } => is_meant(*node),
+            Leading::Nobody => false,
+        };
+        if leading.wait_for(is).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Whether this node knows a reachable leader.
+    pub fn is_led(&self) -> bool {
+        !matches!(&*self.leading.borrow(), Leading::Nobody)
+    }
+
+    /// Whether a new request would wait for a leader.
+    pub(super) fn awaits_a_leader(&self) -> bool {
+        !self.is_led() && self.check().is_ok()
+    }
+
+    /// The other node that leads, if one does.
+    pub fn is_at(&self) -> Option<NodeId> {
+        match &*self.leading.borrow() {
+            Leading::At { node, .. } => Some(*node),
+            Leading::Nobody | Leading::Here { .. } => None,
+        }
+    }
+
+    /// Waits for a leader, for at most [`LEADER_WAIT`].
+    pub async fn leads(&self) -> Result<(), Unavailable> {
+        self.leads_within(LEADER_WAIT).await
+    }
+
+    /// Waits for a leader, for at most `patience`.
+    pub async fn leads_within(&self, patience: Duration) -> Result<(), Unavailable> {
+        let mut leading = self.leading.clone();
+        let led = leading.wait_for(|leading| !matches!(leading, Leading::Nobody));
+        match tokio::time::timeout(patience, led).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Unavailable::NotLeading),
+        }
+    }
+
+    /// Sends a command without waiting for its outcome. It may be lost.
+    pub fn tell(&self, request: Request) {
+        let node = match &*self.leading.borrow() {
+            Leading::Nobody => return,
+            Leading::Here { address, .. } => {
+                return address.send(Event::asked(request, None));
+            }
+            Leading::At { node, .. } => *node,
+        };
+        let mut call = self.empty_call();
+        request.put(&mut call);
+        self.gateway.send(node, frame::Kind::Call(call));
+    }
+
+    /// Calls `with` on the partition's address, if the leader is local.
+    pub fn at_home<T>(&self, with: impl FnOnce(&Address) -> T) -> Option<T> {
+        match &*self.leading.borrow() {
+            Leading::Here { address, .. } => Some(with(address)),
+            Leading::Nobody | Leading::At { .. } => None,
+        }
+    }
+
+    /// Sends a command or query to the leader, and returns once the outcome is committed.
+    pub fn ask<A: Asked>(
+        &self,
+        admission: &Admission,
+        asked: A,
+        answered: Option<Answered<'_>>,
+    ) -> impl Future<Output = Result<A::Told, Unavailable>> + Send {
+        // It is posted in a box anyway, and boxing early keeps the waiting futures small.
+        self.ask_boxed(admission, Box::new(asked), answered)
+    }
+
+    async fn ask_boxed<A: Asked>(
+        &self,
+        admission: &Admission,
+        mut asked: Box<A>,
+        answered: Option<Answered<'_>>,
+    ) -> Result<A::Told, Unavailable> {
+        let may_repeat = asked.may_repeat(self.gateway.numbering());
+        let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
+        let going = |asked| Going { admission, asked, answered, may_repeat, held_until, repeat_until };
+        let mut unknown = false;
+        let going = match self.post(admission, asked)? {
+            Posted::Here(told, copy) => match (self.told_here(told, A::LOST).await, copy.map(going)) {
+                (Err(why), Some(going)) if going.goes_on(&why) => {
+                    unknown = why == Unavailable::Unknown;
+                    going
+                }
+                (told, _) => return told,
+            },
+            Posted::Back(asked) => going(asked),
+        };
+        // Boxed, so that calls to a local leader do not pay for the size of this future.
+        Box::pin(self.retry(going, unknown)).await
+    }
+
+    /// Sends worker results, one for each token. A local leader gets them as one message. Otherwise, and after
+    /// a leader change, each is routed as by [`Self::ask`].
+    pub async fn ask_all(
+        &self,
+        admission: &Admission,
+        mut requests: Vec<Box<Request>>,
+        dispatch: &Dispatch,
+        tokens: &[Token],
+    ) -> Outcomes {
+        let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
+        let posted = self.at_home(|address| {
+            let (waiting, told) = Waiting::new(admission.enter_many(requests.len())?);
+            // Without other nodes nothing is retried.
+            let sent = if self.gateway.is_alone() { std::mem::take(&mut requests) } else { requests.clone() };
+            address.ask_all(sent, waiting);
+            Some(told)
+        });
+        let outcomes = match posted.flatten() {
+            Some(told) => self.told_here(told, Unavailable::Unknown).await,
+            None => Err(Unavailable::NotLeading),
+        };
+        let mut outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); tokens.len()]);
+        let mut retries = Vec::new();
+        for ((asked, token), outcome) in requests.into_iter().zip(tokens).zip(&mut outcomes) {
+            let answered = Some(Answered { dispatch, token });
+            // The partition deduplicates worker results.
+            let going = Going { admission, asked, answered, may_repeat: true, held_until, repeat_until };
+            if outcome.as_ref().is_err_and(|why| going.goes_on(why)) {
+                retries.push(self.retry_into(going, outcome));
+            }
+        }
+        join_all(retries).await;
+        outcomes
+    }
+
+    /// Replaces a failed attempt's outcome with the final one.
+    async fn retry_into(&self, going: Going<'_, Request>, outcome: &mut Result<Outcome, Unavailable>) {
+        let unknown = matches!(outcome, Err(Unavailable::Unknown));
+        *outcome = self.retry(going, unknown).await;
+    }
+
+    /// Follows the leader until the hold ends. `unknown`: an earlier attempt may have been applied.
+    async fn retry<A: Asked>(&self, going: Going<'_, A>, mut unknown: bool) -> Result<A::Told, Unavailable> {
+        let held_until = going.held_until;
+        let going = self.ask_until(going, &mut unknown);
+        match tokio::time::timeout_at(held_until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
+            // The last leader has changed nothing, but one before it may have.
+            Err(_) if unknown => Err(A::LOST),
+            Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
+            // No other replica leads either, so their disks are full too.
+            Err(Unavailable::NotLeading) if self.gateway.is_full(self.key) => Err(Unavailable::DiskFull),
+            told => told,
+        }
+    }
+
+    fn post<A: Asked>(&self, admission: &Admission, asked: Box<A>) -> Result<Posted<A>, Unavailable> {
+        let leading = self.leading.borrow();
+        let Leading::Here { address, .. } = &*leading else { return Ok(Posted::Back(asked)) };
+        let admitted = admission.enter().ok_or(Unavailable::Overloaded)?;
+        let (waiting, told) = Waiting::new(admitted);
+        let copy = (!self.gateway.is_alone()).then(|| asked.clone());
+        asked.post(address, waiting);
+        Ok(Posted::Here(told, copy))
+    }
+
+    /// Waits for the local replica's reply. If its runner stops or stalls, the outcome is unknown.
+    async fn told_here<T>(
+        &self,
+        told: oneshot::Receiver<Result<T, Unavailable>>,
+        lost: Unavailable,
+    ) -> Result<T, Unavailable> {
+        let told = match self.gateway.is_alone() {
+            true => Some(told.await),
+            false => Box::pin(self.unless_replaced(self.gateway.me(), told)).await,
+        };
+        told.and_then(Result::ok).unwrap_or(Err(lost))
+    }
+
+    /// Waits for the reply of a node's replica. `None` if it was replaced as leader without replying, which can happen
+    /// while its node stays reachable.
+    async fn unless_replaced<T>(&self, node: NodeId, told: impl Future<Output = T>) -> Option<T> {
+        let replaced = async {
+            self.until_led_by(|leader| leader != node).await;
+            tokio::time::sleep(LAST_WORD_WAIT).await;
+        };
+        tokio::select! {
+            biased;
+            told = told => Some(told),
+            () = replaced => None,
+        }
+    }
+
+    /// Retries until there is a reply. `unknown` is set while an attempt may have been applied.
+    async fn ask_until<A: Asked>(
+        &self,
+        mut going: Going<'_, A>,
+        unknown: &mut bool,
+    ) -> Result<A::Told, Unavailable> {
+        let mut leading = self.leading.clone();
+        while !hold::is_over(going.until(*unknown)) {
+            let node = match &*leading.borrow_and_update() {
+                Leading::Here { .. } => Some(None),
+                Leading::At { node, .. } => Some(Some(*node)),
+                Leading::Nobody => None,
+            };
+            let before = *unknown;
+            if before {
+                going.asked.is_repeated();
+            } else {
+                going.repeat_until = hold::repeat_until();
+            }
+            let told = match node {
+                None => {
+                    let changed = tokio::select! {
+                        biased;
+                        changed = tokio::time::timeout_at(going.until(before), leading.changed()) => changed,
+                        () = Box::pin(self.gateway.until_quorum_lost(self.key)) => break,
+                    };
+                    changed.ok().and_then(Result::ok).ok_or(Unavailable::NotLeading)?;
+                    continue;
+                }
+                Some(None) => match self.post(going.admission, going.asked.clone()) {
+                    Ok(Posted::Here(told, _)) => {
+                        *unknown = true;
+                        self.told_here(told, A::LOST).await
+                    }
+                    Ok(Posted::Back(_)) => continue,
+                    Err(why) => Err(why),
+                },
+                Some(Some(node)) => self.call(node, &going, unknown).await,
+            };
+            *unknown = before || matches!(told, Err(Unavailable::Unknown));
+            match told {
+                Err(why) if going.goes_on(&why) => {}
+                told => return told,
+            }
+            // The node is not the leader, and its reply may arrive before the routing update.
+            if let Ok(Err(_hub_is_gone)) = tokio::time::timeout(AGAIN, leading.changed()).await {
+                break;
+            }
+        }
+        Err(Unavailable::NotLeading)
+    }
+
+    async fn call<A: Asked>(
+        &self,
+        node: NodeId,
+        going: &Going<'_, A>,
+        unknown: &mut bool,
+    ) -> Result<A::Told, Unavailable> {
+        let _admitted = going.admission.enter().ok_or(Unavailable::Overloaded)?;
+        let mut call = self.empty_call();
+        going.asked.put(&mut call);
+        if let Some(Answered { dispatch, token }) = going.answered {
+            call.token = dispatch.sign(token);
+        }
+        let called = self.gateway.call(node, call).ok_or(Unavailable::NotLeading)?;
+        *unknown = true;
+        let told = self.unless_replaced(node, called.told()).await.flatten().ok_or(A::LOST)?;
+        A::read(told).unwrap_or_else(|malformed| {
+            tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "received a malformed response from a peer");
+            Err(A::LOST)
+        })
+    }
+
+    /// Returns an item to the remote leader. `false` if there is none.
+    pub fn gives_back(&self, Answered { dispatch, token }: Answered<'_>, spoilt: bool) -> bool {
+        let token = || dispatch.sign(token);
+        self.send_back(|back| frame::GivenBack { token: token(), spoilt, ..back })
+    }
+
+    /// Like [`Self::gives_back`], for an item whose worker reported `name` as unregistered.
+    pub fn gives_back_lacked(&self, Answered { dispatch, token }: Answered<'_>, name: &str) -> bool {
+        let token = || dispatch.sign(token);
+        self.send_back(|back| frame::GivenBack { token: token(), lacked: name.to_owned(), ..back })
+    }
+
+    /// Like [`Self::gives_back`], for a turn whose response had no token.
+    pub fn gives_back_unnamed(&self, instance: &InstanceId) -> bool {
+        self.send_back(|back| frame::GivenBack { instance: instance.as_str().to_owned(), ..back })
+    }
+
+    fn send_back(&self, fill: impl FnOnce(frame::GivenBack) -> frame::GivenBack) -> bool {
+        let back = || fill(frame::GivenBack { hub: self.key.0.0, ..frame::GivenBack::default() });
+        let Some(node) = self.is_at() else {
+            if !self.is_led() && !self.gateway.is_alone() {
+                self.send_back_later(back());
+            }
+            return false;
+        };
+        let back = back();
+        // Without a token a retry could hit the next delivery. The turn eventually times out anyway.
+        if !back.token.is_empty() {
+            self.send_back_again(back.clone());
+        }
+        self.gateway.send(node, frame::Kind::GivenBack(back));
+        true
+    }
+
+    /// The session may be dead already, and the worker's stream at another node: nothing else would free the item.
+    fn send_back_again(&self, back: frame::GivenBack) {
+        let (mut route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
+        route.leading.mark_unchanged();
+        runtime.spawn(async move {
+            if let Ok(Ok(())) = tokio::time::timeout(SESSION_DOUBTED, route.leading.changed()).await {
+                route.send_back_later(back);
+            }
+        });
+    }
+
+    /// The dispatching node may still lead while unreachable from here, and may reach the worker through
+    /// another node.
+    fn send_back_later(&self, back: frame::GivenBack) {
+        let (route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
+        runtime.spawn(async move {
+            if let (Ok(()), Some(node)) = (route.leads_within(KEPT_BACK_MAX).await, route.is_at()) {
+                route.gateway.send(node, frame::Kind::GivenBack(back));
+            }
+        });
+    }
+
+    fn empty_call(&self) -> frame::Call {
+        frame::Call { hub: self.key.0.0, partition: self.key.1.0, ..frame::Call::default() }
+    }
+}
+
+/// Announces one local replica's leadership. Dropping it announces the end.
+#[derive(Debug)]
+pub struct Lead {
+    key: Key,
+    address: Address,
+    gateway: Arc<Gateway>,
+    rank: Cell<Option<Rank>>,
+}
+
+impl Lead {
+    /// Creates the announcer for the replica at `address`.
+    pub fn new(key: Key, address: Address, gateway: Arc<Gateway>) -> Self {
+        *gateway.here().entry(key).or_default() += 1;
+        Self { key, address, gateway, rank: Cell::new(None) }
+    }
+}
+
+impl LeadershipListener for Lead {
+    fn begins(&self, epoch: Epoch) {
+        let rank = Rank::from(epoch);
+        self.rank.set(Some(rank));
+        self.gateway.begins(self.key, rank, &self.address);
+    }
+
+    fn ended(&self) {
+        if let Some(rank) = self.rank.take() {
+            self.gateway.ended(self.key, rank);
+        }
+    }
+}
+
+impl Drop for Lead {
+    fn drop(&mut self) {
+        self.ended();
+        let mut here = self.gateway.here();
+        if let Some(count) = here.get_mut(&self.key) {
+            *count = count.saturating_sub(1);
+        }
+        here.retain(|_, count| *count > 0);
+    }
+}

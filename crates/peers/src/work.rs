@@ -1,0 +1,529 @@
+//! Dispatches work between nodes and workers that are connected elsewhere.
+//!
+//! A worker's stream attaches to its own node's matcher. It is mirrored, with a share of its slots, to every
+//! node that leads a partition of its hub. Shares are recomputed when leaders change, and `limiter` enforces
+//! the total.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::id::{HubId, InstanceId, NodeId};
+use partition::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
+use prost::Message as _;
+use runtime::observe::codes;
+use runtime::transport::frame::{self, GivenBack, Kind, Work, WorkerGone};
+use tokio::task::AbortHandle;
+
+use super::backlog::SendBacklog;
+use super::calls;
+use super::gateway::Gateway;
+use super::limiter::{Out, WorkerLimiter};
+use super::routing::{Key, Leaders, Rank};
+use super::served_hub::ServedHub;
+
+/// Retry delay for an item that found the session's queue full.
+const ROOM_AFTER: Duration = Duration::from_millis(20);
+/// Maximum workers per hub, as on the node that they connect to.
+const WORKERS_MAX: usize = 10_000;
+
+/// A node's local and remote workers.
+#[derive(Debug, Default)]
+pub(super) struct WorkerRegistry {
+    last: AtomicU64,
+    near: Mutex<BTreeMap<u64, Near>>,
+    far: Mutex<BTreeMap<(NodeId, u64), Far>>,
+    /// The worker that holds each delivery.
+    holders: Mutex<BTreeMap<Out, Arc<WorkerLimiter>>>,
+}
+
+/// A worker that is connected here.
+#[derive(Debug)]
+struct Near {
+    hub: HubId,
+    /// Its announcement to other nodes, apart from the slot share.
+    worker: frame::Worker,
+    slots: PerKind<u32>,
+    here: Slots,
+    gate: Arc<WorkerLimiter>,
+    told: BTreeMap<NodeId, PerKind<u32>>,
+}
+
+/// A worker that is connected to another node. Dropping it ends its stream.
+#[derive(Debug)]
+struct Far {
+    /// Its node's latest announcement.
+    told: frame::Worker,
+    slots: Slots,
+    pump: AbortHandle,
+}
+
+impl Drop for Far {
+    fn drop(&mut self) {
+        self.pump.abort();
+    }
+}
+
+fn share(slots: PerKind<u32>, nodes: usize) -> PerKind<u32> {
+    let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).max(1);
+    // At least one, unless the worker takes no more.
+    let of = |slots: u32| slots.div_ceil(nodes);
+    PerKind { turns: of(slots.turns), activities: of(slots.activities), batches: of(slots.batches) }
+}
+
+impl Near {
+    /// Divides its slots among the leaders.
+    fn divide(&mut self, me: NodeId, leaders: &Leaders, post: &SendBacklog) -> Vec<Out> {
+        let mut dropped = Vec::new();
+        let gone: Vec<NodeId> =
+            self.told.keys().filter(|node| !leaders.nodes.contains(node)).copied().collect();
+        for node in gone {
+            self.told.remove(&node);
+            dropped.extend(self.gate.gone(node));
+            post.send(node, Kind::WorkerGone(WorkerGone { worker: self.worker.worker }));
+        }
+        let share = share(self.slots, leaders.nodes.len() + usize::from(leaders.here));
+        if leaders.here {
+            self.gate.share(me, share);
+            self.here.set(share);
+        }
+        for node in &leaders.nodes {
+            let is_new = !self.told.contains_key(node);
+            if is_new && self.slots == PerKind::default() {
+                continue;
+            }
+            if self.told.insert(*node, share) == Some(share) {
+                continue;
+            }
+            self.gate.share(*node, share);
+            post.send(*node, self.with(share));
+        }
+        dropped
+    }
+
+    /// The announcement for a node with this share.
+    fn with(&self, PerKind { turns, activities, batches }: PerKind<u32>) -> Kind {
+        Kind::Worker(frame::Worker { turns, activities, batches, ..self.worker.clone() })
+    }
+}
+
+impl WorkerRegistry {
+    fn holders(&self) -> std::sync::MutexGuard<'_, BTreeMap<Out, Arc<WorkerLimiter>>> {
+        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn near(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Near>> {
+        self.near.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn far(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, u64), Far>> {
+        self.far.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Divides the slots of a hub's workers again. The lock is held throughout, so that the last division uses the
+    /// latest leaders.
+    pub(super) fn divide(
+        &self,
+        me: NodeId,
+        hub: HubId,
+        leaders: impl FnOnce() -> Leaders,
+        post: &SendBacklog,
+    ) {
+        let mut near = self.near();
+        let leaders = leaders();
+        let of_hub = near.values_mut().filter(|near| near.hub == hub);
+        let dropped: Vec<Out> = of_hub.flat_map(|near| near.divide(me, &leaders, post)).collect();
+        self.dropped(&dropped);
+    }
+
+    /// Records a partition's new leader, and releases the slots of other nodes' deliveries for it.
+    pub(super) fn led_by(&self, (hub, partition): Key, leader: (Rank, NodeId)) {
+        for near in self.near().values().filter(|near| near.hub == hub) {
+            self.dropped(&near.gate.led_by(partition, leader));
+        }
+    }
+
+    fn dropped(&self, outs: &[Out]) {
+        if !outs.is_empty() {
+            let mut holders = self.holders();
+            outs.iter().for_each(|out| drop(holders.remove(out)));
+        }
+    }
+
+    /// Handles a lost session: drops the node's workers, and its shares of local ones.
+    pub(super) fn lost(&self, node: NodeId) {
+        for near in self.near().values_mut() {
+            near.told.remove(&node);
+            self.dropped(&near.gate.gone(node));
+        }
+        self.far().retain(|(of, _), _| *of != node);
+    }
+
+    /// Frees a slot after a worker's response through this node or another.
+    pub(super) fn answered(&self, token: &Token) -> Option<Arc<WorkerLimiter>> {
+        let holder = self.holders().remove(&Out::from(token));
+        holder.inspect(|gate| gate.answered(token))
+    }
+
+    fn arrived(
+        &self,
+        gate: &Arc<WorkerLimiter>,
+        from: NodeId,
+        (token, item): (Option<&Token>, Bytes),
+    ) -> bool {
+        if let Some(token) = token {
+            self.holders().insert(Out::from(token), Arc::clone(gate));
+        }
+        let (is_taken, done) = gate.arrived(from, token, item);
+        self.dropped(&done);
+        if let (false, Some(token)) = (is_taken, token) {
+            self.dropped(&[Out::from(token)]);
+        }
+        is_taken
+    }
+
+    /// Notifies the leaders if a worker has fallen behind or caught up. The lock ensures that the last notification is
+    /// current.
+    pub(super) fn pace(&self, worker: u64, post: &SendBacklog) {
+        let mut near = self.near();
+        let Some(near) = near.get_mut(&worker) else { return };
+        let is_behind = near.gate.is_behind();
+        if std::mem::replace(&mut near.worker.is_behind, is_behind) != is_behind {
+            near.told.iter().for_each(|(node, share)| post.send(*node, near.with(*share)));
+        }
+    }
+
+    /// Handles a peer's work item for a local worker.
+    pub(super) fn work(
+        &self,
+        from: NodeId,
+        work: Work,
+        hub: impl FnOnce(HubId) -> Option<Arc<ServedHub>>,
+        post: &SendBacklog,
+    ) {
+        let near = self.near();
+        let known = near.get(&work.worker).filter(|near| near.told.contains_key(&from));
+        // The worker has just disconnected; the dispatching node has been or will be notified.
+        let Some((id, gate)) = known.map(|near| (near.hub, Arc::clone(&near.gate))) else { return };
+        drop(near);
+        let Some(hub) = hub(id) else { return };
+        let token = token_of(&work.item, hub.dispatch());
+        if !self.arrived(&gate, from, (token.as_ref(), work.item))
+            && let Some(token) = token
+        {
+            let token = hub.dispatch().sign(&token);
+            post.send(from, Kind::GivenBack(GivenBack { hub: id.0, token, ..GivenBack::default() }));
+        }
+        self.pace(work.worker, post);
+    }
+
+    /// Registers a remote worker, or updates its share.
+    pub(super) fn far_worker(
+        &self,
+        from: NodeId,
+        hub: &ServedHub,
+        told: frame::Worker,
+        post: &Arc<SendBacklog>,
+    ) {
+        connect_far(&mut self.far(), (from, told), hub, post);
+    }
+
+    /// Reconnects the remote workers that were rejected because their nodes reopened the hub before this one.
+    pub(super) fn reopened(&self, hub: &ServedHub, post: &Arc<SendBacklog>) {
+        let mut far = self.far();
+        let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id.0);
+        let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.told.clone())).collect();
+        of_hub.into_iter().for_each(|(from, told)| connect_far(&mut far, (from, told), hub, post));
+    }
+
+    /// Removes a remote worker.
+    pub(super) fn far_gone(&self, from: NodeId, worker: u64) {
+        self.far().remove(&(from, worker));
+    }
+}
+
+/// See [`WorkerRegistry::far_worker`].
+fn connect_far(
+    far: &mut BTreeMap<(NodeId, u64), Far>,
+    (from, told): (NodeId, frame::Worker),
+    hub: &ServedHub,
+    post: &Arc<SendBacklog>,
+) {
+    let key = (from, told.worker);
+    let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
+    let reading = if told.is_behind { Reading::Behind } else { Reading::KeepsUp };
+    if let Some(known) =
+        far.get_mut(&key).filter(|known| known.slots.are_served() && known.told.hub == told.hub)
+    {
+        known.told = told;
+        known.slots.is(reading);
+        return known.slots.set(slots);
+    }
+    let filter = calls::read_filter(told.filter.clone());
+    let filter = match filter {
+        Ok(filter) => filter,
+        Err(why) => {
+            return tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "invalid worker filter");
+        }
+    };
+    if hub.dispatch().workers() >= WORKERS_MAX {
+        return tracing::warn!(code = codes::TOO_MANY_WORKERS.id, %from, hub = hub.name, "too many workers");
+    }
+    let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
+    let slots = PerKind {
+        turns: asked(slots.turns),
+        activities: asked(slots.activities),
+        batches: asked(slots.batches),
+    };
+    let at_once = if told.at_once == 0 { u32::MAX } else { told.at_once };
+    let past = match (told.streams_past, told.keeps_code) {
+        (true, true) if told.keeps_short => Past::KeptShort,
+        (true, true) => Past::Kept,
+        (true, false) => Past::Streamed,
+        (false, _) => Past::Inline,
+    };
+    let (site, app) = (told.site.clone().unwrap_or_default(), told.app.clone());
+    let worker = Worker { filter, slots, at_once, past, item_bytes_max: told.item_bytes_max, site, app };
+    let stream = hub.dispatch().connect_far(worker, from);
+    let slots = stream.slots();
+    slots.is(reading);
+    let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
+    far.insert(key, Far { told, slots, pump });
+}
+
+/// Forwards a remote worker's items to its node until it disconnects.
+async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): (NodeId, u64)) {
+    while let Some(item) = poll_fn(|context| stream.poll_next(context)).await {
+        // If the session has ended, this task is about to be aborted.
+        while !post.send_now(node, Kind::Work(Work { worker, item: item.clone() })) {
+            tokio::time::sleep(ROOM_AFTER).await;
+        }
+    }
+}
+
+/// Handles an item from this node that a remote worker did not complete.
+pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
+    let dispatch = hub.dispatch();
+    match (dispatch.token(&back.token), InstanceId::parse(&back.instance)) {
+        (Ok(token), _) if back.spoilt => dispatch.spoilt(&token),
+        (Ok(token), _) if !back.lacked.is_empty() => dispatch.lacked(&token, &back.lacked),
+        (Ok(token), _) => dispatch.abandoned(&token),
+        (Err(_), Ok(instance)) => dispatch.unnamed(&instance),
+        (Err(_), Err(_)) => {}
+    }
+}
+
+/// The only part of a work item that is decoded here.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Handed {
+    /// `WorkItem.completionToken`.
+    #[prost(string, tag = "10")]
+    token: String,
+}
+
+/// The token of an item.
+pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
+    let handed = Handed::decode(item.clone()).ok()?;
+    dispatch.token(&handed.token).ok()
+}
+
+/// A worker's work items from all nodes. Dropping it disconnects the worker.
+#[derive(Debug)]
+pub struct Items {
+    here: WorkerStream,
+    mirror: Option<Mirror>,
+    _presence: partition::dispatch::PresenceGuard,
+}
+
+/// The additional state of a worker's stream in a cluster.
+#[derive(Debug)]
+struct Mirror {
+    number: u64,
+    dispatch: Dispatch,
+    gate: Arc<WorkerLimiter>,
+    gateway: Arc<Gateway>,
+}
+
+impl Items {
+    pub(super) fn connect(gateway: &Arc<Gateway>, hub: &ServedHub, worker: Worker) -> Self {
+        let dispatch = hub.dispatch();
+        let presence = hub.links.presence.enter(&worker.site, &worker.app);
+        if gateway.is_alone() {
+            return Self { here: dispatch.connect(worker), mirror: None, _presence: presence };
+        }
+        let slots = dispatch.slots(&worker);
+        let told = frame::Worker {
+            worker: gateway.desk().last.fetch_add(1, Ordering::Relaxed) + 1,
+            hub: hub.id.0,
+            filter: calls::filter(&worker.filter),
+            streams_past: worker.past != Past::Inline,
+            keeps_code: matches!(worker.past, Past::Kept | Past::KeptShort),
+            keeps_short: worker.past == Past::KeptShort,
+            site: Some(worker.site.clone()),
+            app: worker.app.clone(),
+            item_bytes_max: worker.item_bytes_max,
+            at_once: if worker.at_once == u32::MAX { 0 } else { worker.at_once },
+            ..frame::Worker::default()
+        };
+        let here = dispatch.connect(worker);
+        let gate = Arc::new(WorkerLimiter::new(slots));
+        gate.share(gateway.me(), slots);
+        let number = told.worker;
+        let near = Near {
+            hub: hub.id,
+            worker: told,
+            slots,
+            here: here.slots(),
+            gate: Arc::clone(&gate),
+            told: BTreeMap::new(),
+        };
+        gateway.desk().near().insert(number, near);
+        gateway.divide(hub.id);
+        let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
+        Self { here, mirror: Some(mirror), _presence: presence }
+    }
+
+    /// Stops all deliveries to this worker. It keeps the items that it holds.
+    pub fn take_no_more(&self) {
+        self.here.slots().set(PerKind::default());
+        if let Some(Mirror { number, gateway, .. }) = &self.mirror {
+            let hub = gateway.desk().near().get_mut(number).map(|near| {
+                near.slots = PerKind::default();
+                near.hub
+            });
+            hub.into_iter().for_each(|hub| gateway.divide(hub));
+        }
+    }
+
+    /// Whether the worker has responded to every delivery.
+    pub fn are_answered(&self) -> bool {
+        match &self.mirror {
+            Some(mirror) => mirror.gate.is_empty(),
+            None => self.here.is_answered(),
+        }
+    }
+
+    /// The next encoded `WorkItem`; `None` once dispatch is closed.
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let Some(mirror) = &self.mirror else { return self.here.poll_next(context) };
+        let (desk, me) = (mirror.gateway.desk(), mirror.gateway.me());
+        loop {
+            if let Some(item) = mirror.gate.next(context.waker()) {
+                return Poll::Ready(Some(item));
+            }
+            mirror.gateway.pace(mirror.number);
+            let item = match self.here.poll_next(context) {
+                Poll::Ready(Some(item)) => item,
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => return Poll::Pending,
+            };
+            let token = token_of(&item, &mirror.dispatch);
+            if !desk.arrived(&mirror.gate, me, (token.as_ref(), item))
+                && let Some(token) = token
+            {
+                mirror.dispatch.abandoned(&token);
+            }
+        }
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        let desk = self.gateway.desk();
+        let near = desk.near().remove(&self.number);
+        desk.holders().retain(|_, gate| !Arc::ptr_eq(gate, &self.gate));
+        for node in near.iter().flat_map(|near| near.told.keys()) {
+            self.gateway.send(*node, Kind::WorkerGone(WorkerGone { worker: self.number }));
+        }
+    }
+}
+
+/// The distinct hubs of these keys.
+pub(super) fn hubs_of(keys: &[Key]) -> BTreeSet<HubId> {
+    keys.iter().map(|(hub, _)| *hub).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::id::PartitionId;
+    use partition::dispatch::{self, Claims, Grant, Measure, TokenKey};
+    use runtime::transport::frame::Frame;
+    use runtime::transport::links::{Carrier, Lane, Links};
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct NoClaims;
+
+    impl Claims for NoClaims {
+        fn claim(&self, _partition: PartitionId, grant: Grant) {
+            grant.nothing();
+        }
+
+        fn refill(&self, _partition: PartitionId) {}
+    }
+
+    /// Records the worker announcements sent to other nodes.
+    #[derive(Debug, Default)]
+    struct Told(Mutex<Vec<String>>);
+
+    impl Carrier for Told {
+        fn send(&self, to: NodeId, _lane: Lane, frame: Frame) -> bool {
+            let told = match frame.kind {
+                Some(Kind::Worker(worker)) => {
+                    format!("{to}: {} {} {}", worker.turns, worker.activities, worker.batches)
+                }
+                Some(Kind::WorkerGone(_)) => format!("{to}: gone"),
+                other => panic!("{other:?} is not about workers"),
+            };
+            self.0.lock().expect("no panic").push(told);
+            true
+        }
+    }
+
+    #[test]
+    fn slots_are_divided_among_leaders_and_redivided_when_they_change() {
+        let told = Arc::new(Told::default());
+        let post = SendBacklog::new(Links::new(Arc::<Told>::clone(&told)));
+        let me = NodeId(1);
+        [2, 3].into_iter().for_each(|node| post.connected(NodeId(node)));
+        let key = TokenKey { id: 1, secret: [1; 32] };
+        let dispatch =
+            Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), Measure::unseen());
+        let slots = PerKind { turns: 10, activities: 3, batches: 1 };
+        let here = dispatch.connect(Worker::of_all(slots, ""));
+        let slots = PerKind { turns: 10, activities: 3, batches: 1 };
+        let near = Near {
+            hub: HubId(1),
+            worker: frame::Worker { worker: 7, ..frame::Worker::default() },
+            slots,
+            here: here.slots(),
+            gate: Arc::new(WorkerLimiter::new(slots)),
+            told: BTreeMap::new(),
+        };
+        let desk = WorkerRegistry::default();
+        desk.near().insert(7, near);
+        let divide = |hub: u32, here: bool, nodes: &[u64]| {
+            let nodes = nodes.iter().copied().map(NodeId).collect();
+            desk.divide(me, HubId(hub), || Leaders { here, nodes }, &post);
+            std::mem::take(&mut *told.0.lock().expect("no panic"))
+        };
+        assert_eq!(divide(1, true, &[2, 3]), ["2: 4 1 1", "3: 4 1 1"], "at least one of each");
+        assert!(divide(1, true, &[2, 3]).is_empty(), "they know");
+        assert!(divide(2, true, &[]).is_empty(), "another hub");
+        assert_eq!(divide(1, false, &[2]), ["3: gone", "2: 10 3 1"]);
+        desk.lost(NodeId(2));
+        assert!(divide(1, true, &[]).is_empty(), "its session is gone, and the worker with it");
+        assert_eq!(divide(1, true, &[2]), ["2: 5 2 1"]);
+        desk.near().get_mut(&7).expect("the worker").slots = PerKind::default();
+        assert_eq!(
+            divide(1, true, &[2, 3]),
+            ["2: 0 0 0"],
+            "it takes no more, and whoever is new hears nothing"
+        );
+    }
+}

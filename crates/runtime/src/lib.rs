@@ -1,0 +1,15 @@
+//! What all parts of a node share: settings, logs, metrics, error codes, authorisation, peer frames, background tasks
+//! and retries.
+
+pub mod accept;
+pub mod auth;
+pub mod config;
+pub mod health;
+pub mod hex;
+pub mod observe;
+pub mod oidc;
+#[doc(hidden)]
+pub mod testing;
+pub mod transport;
+pub mod values;
+pub mod webhook;

@@ -1,0 +1,126 @@
+//! The cluster version (edition) as last known to this node.
+//!
+//! Check it before using a feature that older nodes lack. It rises only after being recorded in the data
+//! directory, and every frame carries it. No data of a newer version can therefore reach a WAL or table that
+//! an older binary would open. `engine::catalog` defines the versions.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+pub use engine::catalog::EDITION;
+use engine::catalog::EDITION_OLDEST;
+use platform::{Clock, Disk};
+
+use crate::observe::codes;
+
+/// The first edition that is persisted. Binaries of the previous edition reject a directory that records one.
+const NOTED_SINCE: u32 = 4;
+/// Retry delay after a failed write. Otherwise every frame would retry and block its session.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// A shared handle to the known cluster version.
+#[derive(Debug, Clone)]
+pub struct Agreed {
+    edition: Arc<AtomicU32>,
+    directory: Arc<Mutex<Option<Directory>>>,
+}
+
+/// The WAL directory, where the edition is persisted.
+#[derive(Debug)]
+struct Directory {
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    path: PathBuf,
+    failed_at: Option<Duration>,
+}
+
+impl Default for Agreed {
+    /// Assumes that no node is older.
+    fn default() -> Self {
+        Self::at(EDITION)
+    }
+}
+
+impl Agreed {
+    /// The initial value, which assumes older nodes until the catalog has been read.
+    pub fn not_yet() -> Self {
+        Self::at(EDITION_OLDEST)
+    }
+
+    fn at(edition: u32) -> Self {
+        Self { edition: Arc::new(AtomicU32::new(edition)), directory: Arc::default() }
+    }
+
+    /// The edition that all nodes support.
+    pub fn edition(&self) -> u32 {
+        self.edition.load(Ordering::Relaxed)
+    }
+
+    /// The oldest edition accepted from a peer: the one before this binary's, until the cluster version is higher.
+    pub fn oldest(&self) -> u32 {
+        self.edition().max(EDITION - 1)
+    }
+
+    /// Registers the open WAL's directory, which records edition `noted`. Later editions are persisted there.
+    pub fn keep_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
+        self.edition.fetch_max(noted, Ordering::Relaxed);
+        *self.directory.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Directory { disk, clock, path, failed_at: None });
+    }
+
+    /// Raises the edition, as reported by the catalog or a peer. It takes effect only once it is persisted.
+    pub fn hear(&self, edition: u32) {
+        let edition = edition.min(EDITION);
+        if edition <= self.edition() {
+            return;
+        }
+        let mut directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
+        // Another thread may have persisted it first.
+        let is_to_note = edition >= NOTED_SINCE && edition > self.edition();
+        let is_usable = !is_to_note || directory.as_mut().is_none_or(|directory| directory.note(edition));
+        self.edition.fetch_max(if is_usable { edition } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
+    }
+}
+
+impl Directory {
+    /// Persists the edition and returns whether that succeeded. Blocks on the disk, once per upgrade.
+    fn note(&mut self, edition: u32) -> bool {
+        if self.failed_at.is_some_and(|at| self.clock.monotonic() < at + AGAIN) {
+            return false;
+        }
+        let noted = storage::log::note_edition(&*self.disk, &self.path, edition);
+        if let (Err(error), None) = (&noted, self.failed_at) {
+            let code = codes::EDITION_NOT_NOTED.id;
+            tracing::error!(code, edition, %error, "failed to persist the cluster version");
+        }
+        self.failed_at = noted.is_err().then(|| self.clock.monotonic());
+        noted.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::{SimClock, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn a_failed_edition_write_is_not_retried_on_every_frame() {
+        let (disk, clock) = (SimDisk::new(1), Arc::new(SimClock::new(Duration::ZERO)));
+        let (agreed, path) = (Agreed::not_yet(), PathBuf::from("/log"));
+        disk.create_dir_all(&path).expect("room");
+        agreed.keep_in(Arc::new(disk.clone()), clock.clone(), path, 0);
+        let heard = || {
+            agreed.hear(EDITION);
+            agreed.edition()
+        };
+        disk.fail_writes(1_000);
+        assert_eq!(heard(), NOTED_SINCE - 1);
+        disk.fail_writes(0);
+        assert_eq!(heard(), NOTED_SINCE - 1);
+        clock.advance(AGAIN);
+        assert_eq!(heard(), EDITION);
+    }
+}

@@ -1,0 +1,109 @@
+//! Interfaces for sending frames to peers and receiving theirs.
+//!
+//! A *session* is a period of connectivity between two nodes. The carrier provides sockets and
+//! authentication, or an in-memory link in tests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use engine::id::NodeId;
+
+use super::edition::Agreed;
+use super::frame::Frame;
+
+/// A frame's send queue. Separate lanes keep snapshots from delaying heartbeats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// Raft messages, calls and work items, in send order while the queue is short. `net::fair` defines which frames
+    /// are never reordered.
+    Urgent,
+    /// Snapshot chunks, in send order.
+    Bulk,
+}
+
+/// The remote end of a session.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Peer {
+    /// Its number in the catalog.
+    pub node: NodeId,
+    /// Random per process, so equal values identify the same process.
+    pub incarnation: u64,
+}
+
+/// A transport for frames.
+pub trait Carrier: Send + Sync + std::fmt::Debug {
+    /// Queues a frame without blocking. Drops it and returns `false` if there is no session or the queue is full.
+    fn send(&self, to: NodeId, lane: Lane, frame: Frame) -> bool;
+    /// Ends the session with a node, if there is one; another may begin.
+    fn cut(&self, _node: NodeId) {}
+    /// Blocks sessions with these processes, replacing the previous set.
+    fn refuse(&self, _peers: BTreeSet<Peer>) {}
+    /// For fault injection: blocks sessions with these nodes, replacing the previous set.
+    fn sever(&self, _nodes: BTreeSet<NodeId>) {}
+}
+
+/// Handles session events and incoming frames. Called from the session's task, so it must only enqueue.
+pub trait FrameHandler: Send + Sync + std::fmt::Debug {
+    /// A session begins.
+    fn connected(&self, peer: Peer);
+    /// A frame was received.
+    fn heard(&self, from: NodeId, frame: Frame);
+    /// The session has ended. Unanswered frames may or may not have arrived.
+    fn lost(&self, peer: Peer);
+    /// A peer reports that this node was removed.
+    fn removed(&self) {}
+}
+
+/// A handle to the carrier. In a single-node deployment it sends nothing.
+#[derive(Debug, Clone)]
+pub struct Links {
+    carrier: Option<Arc<dyn Carrier>>,
+    agreed: Agreed,
+}
+
+impl Links {
+    /// Creates links over this carrier.
+    pub fn new(carrier: Arc<dyn Carrier>) -> Self {
+        Self { carrier: Some(carrier), agreed: Agreed::not_yet() }
+    }
+
+    /// Links with no peers.
+    pub fn none() -> Self {
+        Self { carrier: None, agreed: Agreed::not_yet() }
+    }
+
+    /// The cluster version, which each frame carries.
+    pub fn agreed(&self) -> &Agreed {
+        &self.agreed
+    }
+
+    /// Whether this node can have peers.
+    pub fn are_some(&self) -> bool {
+        self.carrier.is_some()
+    }
+
+    /// See [`Carrier::cut`].
+    pub fn cut(&self, node: NodeId) {
+        self.carrier.iter().for_each(|carrier| carrier.cut(node));
+    }
+
+    /// See [`Carrier::refuse`].
+    pub fn refuse(&self, peers: BTreeSet<Peer>) {
+        if let Some(carrier) = &self.carrier {
+            carrier.refuse(peers);
+        }
+    }
+
+    /// See [`Carrier::sever`].
+    pub fn sever(&self, nodes: BTreeSet<NodeId>) {
+        if let Some(carrier) = &self.carrier {
+            carrier.sever(nodes);
+        }
+    }
+
+    /// See [`Carrier::send`].
+    pub fn send(&self, to: NodeId, lane: Lane, frame: impl Into<Frame>) -> bool {
+        let frame = Frame { agreed: self.agreed.edition(), ..frame.into() };
+        self.carrier.as_ref().is_some_and(|carrier| carrier.send(to, lane, frame))
+    }
+}

@@ -1,0 +1,34 @@
+//! Runs the unattended bootstrap of an empty node, before its data directory is opened.
+
+use std::sync::Arc;
+
+use ingress::bind::bind;
+use node::Platform;
+use operations::backup::Location;
+use peers::Refusal;
+use peers::identity::discovery::Discovery;
+use runtime::config::Config;
+use runtime::observe::codes;
+use tokio::net::TcpListener;
+
+use crate::Error;
+
+/// Makes an empty node with bootstrap settings a member, and returns its peer listener. `None` for any other node.
+pub(crate) async fn run(config: &Config, platform: &Platform) -> Result<Option<TcpListener>, Error> {
+    if let Some(Err(why)) = config.bootstrap.backup.as_deref().map(str::parse::<Location>) {
+        return Err(Refusal::new(&codes::CONFIG_VALUE, format!("bootstrap.backup: {why}")).into());
+    }
+    let (clock, entropy) = (Arc::clone(&platform.clock), Arc::clone(&platform.entropy));
+    let Some(discovery) = Discovery::new(config, &platform.disk, clock, entropy)? else { return Ok(None) };
+    let mut failure = None;
+    for address in discovery.listen_candidates() {
+        match bind(address, "peers.listen").await {
+            Ok(listener) => {
+                discovery.run(&listener).await?;
+                return Ok(Some(listener));
+            }
+            Err(error) => failure = Some(error),
+        }
+    }
+    Err(failure.expect("validated settings list at least one peer").into())
+}
