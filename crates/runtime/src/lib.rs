@@ -8,6 +8,7 @@ pub mod health;
 pub mod hex;
 pub mod observe;
 pub mod oidc;
+pub mod retry;
 #[doc(hidden)]
 pub mod testing;
 pub mod transport;
