@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use engine::catalog::HubView;
 use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
@@ -196,6 +197,11 @@ pub struct Archive {
 }
 
 impl Archive {
+    /// The archive that a hub currently writes to `bucket`.
+    pub fn of(hub: &HubView, bucket: Bucket) -> Self {
+        Self { bucket, id: hub.backup.archive.clone(), lineage: hub.lineage().0, partitions: hub.partitions }
+    }
+
     pub(crate) fn path(&self, name: &str) -> String {
         format!("data/{}/{name}", self.id)
     }

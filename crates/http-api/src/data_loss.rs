@@ -88,7 +88,5 @@ async fn set_policy(
     Json(change): Json<RecoveryPolicyChange>,
 ) -> Result<JsonBody<RecoveryPolicy>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    Ok(JsonBody(
-        Box::pin(recovery::set_policy(app.backend.backup()?, &hub, &change, app.caller()?.name())).await?,
-    ))
+    Ok(JsonBody(Box::pin(recovery::set_policy(app.node()?, &hub, &change, app.caller()?.name())).await?))
 }

@@ -53,7 +53,9 @@ async fn start_fault(
     if request.force || request.kind.breaks_quorum() {
         app.allow(Action::Recover, Resource::Node)?;
     }
-    Ok(JsonBody(Box::pin(faults::start(app.backend.backup()?, &request, app.caller()?.name())).await?))
+    Ok(JsonBody(
+        Box::pin(faults::start(app.backend.backup()?.stores(), &request, app.caller()?.name())).await?,
+    ))
 }
 
 /// Ends a fault before it expires.

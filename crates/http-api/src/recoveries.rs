@@ -44,7 +44,7 @@ async fn plan(
     Json(request): Json<RecoverRequest>,
 ) -> Result<JsonBody<RecoveryPlan>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    Ok(JsonBody(Box::pin(recovery::plan(app.backend.backup()?, &request, &hub)).await?.describe()))
+    Ok(JsonBody(Box::pin(recovery::plan(app.backend.backup()?.stores(), &request, &hub)).await?.describe()))
 }
 
 /// Starts a recovery that was planned with the same request.
@@ -73,8 +73,8 @@ async fn start(
     if let Some(started) = receipts(&app).await?.into_iter().find(|it| it.hub == hub && it.plan == *hash) {
         return Ok(JsonBody(started));
     }
-    let plan = Box::pin(recovery::plan(service, &request, &hub)).await?;
-    let job = Box::pin(recovery::start(service, &plan, app.caller()?.name())).await?;
+    let plan = Box::pin(recovery::plan(service.stores(), &request, &hub)).await?;
+    let job = Box::pin(recovery::start(service.node(), &plan, app.caller()?.name())).await?;
     Ok(JsonBody(recovery::receipt(&job, &plan.layout)))
 }
 

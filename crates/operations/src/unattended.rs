@@ -15,7 +15,7 @@ use partition::messages::Unavailable;
 use runtime::observe::codes;
 
 use crate::admin::nodes::check_removal_safe;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, ObjectStores, set_backup};
 
 /// The actor in the audit log.
 const ACTOR: &str = "bootstrap";
@@ -24,13 +24,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Runs until `stop`. Returns at once on a node without bootstrap settings.
-pub async fn run(backup: Arc<BackupService>, stop: impl Future<Output = ()>) {
-    if backup.node().config().bootstrap.peers.is_empty() {
+pub async fn run(stores: Arc<ObjectStores>, stop: impl Future<Output = ()>) {
+    if stores.node().config().bootstrap.peers.is_empty() {
         return;
     }
     let tasks = futures_util::future::join(
-        Box::pin(enable_backup(&backup)),
-        Box::pin(remove_replaced(backup.node())),
+        Box::pin(enable_backup(&stores)),
+        Box::pin(remove_replaced(stores.node())),
     );
     tokio::select! {
         biased;
@@ -50,23 +50,23 @@ async fn wait_until_leading(node: &Node, is_needed: fn(&Layout) -> bool) {
     }
 }
 
-async fn enable_backup(backup: &BackupService) {
-    let Some(url) = &backup.node().config().bootstrap.backup else { return };
+async fn enable_backup(stores: &ObjectStores) {
+    let Some(url) = &stores.node().config().bootstrap.backup else { return };
     let mut delay = RETRY_DELAY;
     loop {
-        wait_until_leading(backup.node(), |layout| layout.cluster_settings.edition() >= BACKUP_SINCE).await;
-        let Err(why) = set_default_backup(backup, url).await else { return };
+        wait_until_leading(stores.node(), |layout| layout.cluster_settings.edition() >= BACKUP_SINCE).await;
+        let Err(why) = set_default_backup(stores, url).await else { return };
         tracing::warn!(code = codes::BOOTSTRAP_BACKUP.id, %why, "cannot enable the default backup");
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(RETRY_DELAY_MAX);
     }
 }
 
-async fn set_default_backup(backup: &BackupService, url: &str) -> Result<(), BackupError> {
-    if backup.node().backups().await?.default.is_none() {
+async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), BackupError> {
+    if stores.node().backups().await?.default.is_none() {
         let command =
-            backup.prepare_enable("", url, backup.node().config().bootstrap.backup_keep_days).await?;
-        backup.set_backup(command, ACTOR).await?;
+            stores.prepare_enable("", url, stores.node().config().bootstrap.backup_keep_days).await?;
+        set_backup(stores, command, ACTOR).await?;
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ use node::credentials::Access;
 use node::queued;
 use node::{Node, Platform, StartError};
 use node::{events, retention, schedules};
-use operations::backup::BackupService;
+use operations::backup::{BackupService, ObjectStores};
 use operations::hosting::{self, Agent, Endpoint, Endpoints};
 use peers::Refusal;
 use runtime::config::Config;
@@ -117,11 +117,12 @@ impl Server {
             listeners.spawn(leases::run_alone(Arc::clone(&node), until(Phase::Stopped)));
             listeners.spawn(node::follow_late_changes(Arc::clone(&node), until(Phase::Stopped)));
         }
-        let backup = BackupService::new(Arc::clone(&node));
+        let stores = ObjectStores::new(Arc::clone(&node));
+        let backup = BackupService::new(Arc::clone(&stores));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
-        listeners.spawn(operations::offline::announce::run(Arc::clone(&backup), until(Phase::Stopped)));
-        listeners.spawn(operations::unattended::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(operations::offline::announce::run(Arc::clone(&stores), until(Phase::Stopped)));
+        listeners.spawn(operations::unattended::run(Arc::clone(&stores), until(Phase::Draining)));
         listeners.spawn(watchdog::run(Arc::clone(&node), until(Phase::Stopped)));
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
@@ -130,10 +131,10 @@ impl Server {
             listeners.spawn_on(serving, &calls.handle());
         }
         listeners.spawn(node::otlp::run(Arc::clone(&node), until(Phase::Stopped)));
-        let agent = Agent::new(Arc::clone(&backup), Arc::clone(api.access()), service_endpoints(&addresses));
+        let agent = Agent::new(Arc::clone(&stores), Arc::clone(api.access()), service_endpoints(&addresses));
         listeners.spawn(hosting::run(Arc::clone(&agent), until(Phase::Stopped)));
         listeners.spawn(operations::faults::run(
-            Arc::clone(&backup),
+            Arc::clone(&stores),
             grpc_urls(&addresses),
             until(Phase::Draining),
         ));
@@ -142,7 +143,7 @@ impl Server {
         listeners.spawn(events::run(Arc::clone(&node), until(Phase::Stopped)));
         listeners.spawn(schedules::run(Arc::clone(&node), until(Phase::Draining)));
         listeners.spawn(retention::run(Arc::clone(&node), until(Phase::Draining)));
-        listeners.spawn(operations::recovery::run(Arc::clone(&backup), until(Phase::Draining)));
+        listeners.spawn(operations::recovery::run(Arc::clone(&stores), until(Phase::Draining)));
         listeners.spawn(operations::upgrade::run(Arc::clone(&node), until(Phase::Draining)));
         let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
         listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped)));

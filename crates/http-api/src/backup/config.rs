@@ -71,7 +71,7 @@ async fn change(
 ) -> Result<BackupChange, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let (service, layout) = (app.backup()?, app.backend.layout().await?);
-    service.require_edition().await?;
+    operations::backup::require_edition(service.node()).await?;
     if let Err(locked) = check_unlocked(&layout)
         && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default())
     {
@@ -87,7 +87,7 @@ async fn change(
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     if !dry_run {
         probe(app, &mut command).await?;
-        service.set_backup(command, app.caller()?.name()).await?;
+        operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?;
     }
     let inherits =
         |view: &&HubView| hub.is_none() && after.is_some() && !view.volatile && setting_of(view).is_none();
@@ -128,7 +128,8 @@ fn check_persisted(command: &SetBackup, is_volatile: bool) -> Result<(), Problem
 
 async fn probe(app: &App, command: &mut SetBackup) -> Result<(), Problem> {
     if !command.url.is_empty() {
-        *command = app.backup()?.prepare_enable(&command.hub, &command.url, command.keep_days).await?;
+        *command =
+            app.backup()?.stores().prepare_enable(&command.hub, &command.url, command.keep_days).await?;
     }
     Ok(())
 }

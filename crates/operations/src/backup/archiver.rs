@@ -169,7 +169,7 @@ impl Host for Leader {
 
     fn archive(&self, config: &BackupConfig) -> Result<Archive, BackupError> {
         self.service.node.faults.check_archive(Some(self.hub.id().0))?;
-        let (bucket, id) = (self.service.bucket(&config.url)?, config.archive.clone());
+        let (bucket, id) = (self.service.stores.bucket(&config.url)?, config.archive.clone());
         Ok(Archive { bucket, id, lineage: self.hub.lineage().0, partitions: self.hub.partitions() })
     }
 

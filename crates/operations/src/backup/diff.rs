@@ -396,7 +396,7 @@ impl BackupService {
                 collections,
             })
         };
-        self.staging(&archive, work).await
+        self.stores.staging(&archive, work).await
     }
 }
 

@@ -12,7 +12,7 @@ use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SU
 use node::access::audit_event;
 use node::layout::VotersOf;
 
-use super::{BackupError, BackupService};
+use super::{BackupError, BackupService, require_edition};
 
 /// How long a leader has to report its voters.
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ pub struct Thaw {
 impl BackupService {
     /// Stops all writes and work of a hub until it is thawed.
     pub async fn freeze(&self, name: &str, by: &str) -> Result<(), BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         let (_, hub) = self.node.current_hub(name).await?;
         self.node.record_audit_event(by, audit_event("freeze-hub", name, "")).await?;
         Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
@@ -41,7 +41,7 @@ impl BackupService {
 
     /// Checks whether a hub can be thawed. Changes nothing.
     pub async fn plan_thaw(&self, name: &str) -> Result<Thaw, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
         let jobs = self.node.backups().await?.restores;
         let recoveries = self.node.recoveries().await?;
@@ -94,16 +94,16 @@ impl BackupService {
         self.node.record_audit_event(by, audit_event("thaw-hub", name, &detail)).await?;
         if let Some(origin) = &plan.supersedes {
             let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
-            let (archive, _) = self.bucket(&origin.url)?.open(&origin.archive).await?;
+            let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
             if archive.supersede(&claim).await?.by != claim.by {
                 return Err(BackupError::Superseded(name.clone()));
             }
             // Before the first write, so that the hub never runs without its backup.
             if view.backup.is_enabled() {
-                self.describe(&view).await?;
+                self.stores.describe(&view).await?;
             }
             hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
-            self.publish_catalog(Some(&view.backup.url)).await?;
+            self.stores.publish_catalog(Some(&view.backup.url)).await?;
         }
         for reason in &plan.reasons {
             hub.maintain_all(&Operation::Thaw(reason.clone())).await?;

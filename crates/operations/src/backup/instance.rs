@@ -22,7 +22,7 @@ use node::{Hub, Node};
 use partition::payloads::{Apart, part_of};
 use prost::Message as _;
 
-use super::{BackupError, BackupService, RestorePoint, Selector};
+use super::{BackupError, BackupService, RestorePoint, Selector, require_edition};
 
 /// How long copied values wait for the import.
 const VALUES_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
@@ -191,7 +191,7 @@ impl BackupService {
         request: InstanceRequest,
         meter: Arc<Meter>,
     ) -> Result<api::InstanceRestore, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
         request.check_id_is_free(&hub).await?;
         let point = match request.options.source.at {
@@ -206,7 +206,7 @@ impl BackupService {
             let mut table = source.stage(&scratch.disk, &scratch.path).await?;
             request.import(&node, &hub, &mut table, &point).await
         };
-        self.staging(&archive, work).await
+        self.stores.staging(&archive, work).await
     }
 
     async fn point_before_purge(

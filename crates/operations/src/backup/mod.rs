@@ -13,7 +13,9 @@ mod freeze;
 mod instance;
 mod link;
 mod manage;
+mod object_stores;
 mod preview;
+mod publish;
 mod replay;
 pub mod report;
 pub mod restore;
@@ -27,19 +29,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use archive::stage::Meter;
-use archive::{Archive, Bucket};
-use engine::catalog::backup::{BACKUP_SINCE, BackupConfig};
-use engine::catalog::{self, HubView, Refusal};
+use engine::catalog::backup::BACKUP_SINCE;
+use engine::catalog::{self, Refusal};
 use engine::time::Timestamp;
 use node::{HubError, Node, for_each_open_hub};
 use tokio::sync::{Semaphore, oneshot, watch};
 
-pub(crate) use coordinator::awaits_takeover;
 pub use diff::{Against, SAMPLES};
 pub use error::BackupError;
 pub use freeze::Thaw;
 pub use instance::InstanceRequest;
-pub use manage::HubBackup;
+pub use manage::{HubBackup, set_backup, status};
+pub use object_stores::ObjectStores;
+pub(crate) use publish::awaits_takeover;
 pub use replay::Replay;
 pub use sources::{RestorePoint, Scratch, Selector};
 pub use store::Location;
@@ -55,9 +57,8 @@ const SURVEY_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct BackupService {
     node: Arc<Node>,
-    stores: store::Stores,
+    stores: Arc<ObjectStores>,
     snapshots: Semaphore,
-    stagings: Semaphore,
     tasks: Tasks,
     links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
@@ -66,16 +67,15 @@ pub struct BackupService {
 
 impl BackupService {
     /// Creates the service and removes the scratch files of an earlier process. Nothing runs before [`Self::run`].
-    pub fn new(node: Arc<Node>) -> Arc<Self> {
+    pub fn new(stores: Arc<ObjectStores>) -> Arc<Self> {
+        let node = Arc::clone(stores.node());
         sources::remove_staged(&node, sources::is_scratch);
-        let (snapshots, stagings) = (Semaphore::new(TRANSFERS_MAX), Semaphore::new(TRANSFERS_MAX));
         Arc::new(Self {
             node,
-            stores: store::Stores::default(),
+            stores,
             tasks: Tasks::default(),
             links: link::LinkRuntime::default(),
-            snapshots,
-            stagings,
+            snapshots: Semaphore::new(TRANSFERS_MAX),
             verifications: watch::Sender::default(),
         })
     }
@@ -100,6 +100,20 @@ impl BackupService {
     /// The long operations that callers have started on this node.
     pub fn tasks(&self) -> &Tasks {
         &self.tasks
+    }
+
+    async fn change(
+        &self,
+        hub: &str,
+        by: &str,
+        command: catalog::Command,
+    ) -> Result<catalog::Reply, BackupError> {
+        Ok(self.node.change_catalog(hub, node::access::audited(by, command)).await?)
+    }
+
+    /// The object stores that it uses.
+    pub fn stores(&self) -> &Arc<ObjectStores> {
+        &self.stores
     }
 
     /// The node that it runs on.
@@ -128,53 +142,14 @@ impl BackupService {
             && commands.changed().await.is_ok()
         {}
     }
+}
 
-    fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, BackupError> {
-        self.stores.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)
-    }
-
-    /// Connects to a backup location.
-    pub fn bucket(&self, url: &str) -> Result<Bucket, BackupError> {
-        self.node.faults.check_archive(None)?;
-        let store = self.client(url)?;
-        Ok(Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) })
-    }
-
-    /// Deletes every object at a drill's scratch location.
-    pub(crate) async fn empty_location(&self, url: &str) -> Result<(), BackupError> {
-        Ok(self.client(url)?.delete_all().await?)
-    }
-
-    /// The archive that a hub currently writes.
-    pub fn archive_of(&self, hub: &HubView) -> Result<Archive, BackupError> {
-        let BackupConfig { url, archive, .. } = &hub.backup;
-        if !hub.backup.is_enabled() {
-            return Err(BackupError::Disabled(hub.name.clone()));
-        }
-        Ok(Archive {
-            bucket: self.bucket(url)?,
-            id: archive.clone(),
-            lineage: hub.lineage().0,
-            partitions: hub.partitions,
-        })
-    }
-
-    /// Refuses while a node may run a release that would skip maintenance commands.
-    pub async fn require_edition(&self) -> Result<(), BackupError> {
-        if self.node.has_edition(BACKUP_SINCE).await? {
-            Ok(())
-        } else {
-            Err(HubError::Barred(Refusal::NodesOlder).into())
-        }
-    }
-
-    async fn change(
-        &self,
-        hub: &str,
-        by: &str,
-        command: catalog::Command,
-    ) -> Result<catalog::Reply, BackupError> {
-        Ok(self.node.change_catalog(hub, node::access::audited(by, command)).await?)
+/// Refuses while a node may run a release that would skip maintenance commands.
+pub async fn require_edition(node: &Node) -> Result<(), BackupError> {
+    if node.has_edition(BACKUP_SINCE).await? {
+        Ok(())
+    } else {
+        Err(HubError::Barred(Refusal::NodesOlder).into())
     }
 }
 

@@ -63,7 +63,7 @@ impl BackupService {
             }
             Ok(preview)
         };
-        self.staging(&archive, work).await
+        self.stores.staging(&archive, work).await
     }
 }
 

@@ -86,7 +86,7 @@ impl BackupService {
     /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
     pub async fn report_status(&self, view: &HubView) -> HubBackupStatus {
         let (status, verification) =
-            tokio::join!(biased; self.status(&view.name), self.last_verification(view));
+            tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view));
         let (rpo, freezes, problem) = match status {
             Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
             Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
@@ -105,7 +105,7 @@ impl BackupService {
     }
 
     async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
-        let archive = self.archive_of(view).ok()?;
+        let archive = self.stores.archive_of(view).ok()?;
         let last = tokio::time::timeout(VERIFICATION_WAIT, archive.verification()).await.ok()?.ok()?;
         Some(last.map_or_else(BackupVerification::default, |last| BackupVerification {
             at: Some(show_time(last.at.into())),

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use archive::objects::Descriptor;
-use archive::{Archive, Cut, Error, Timeline, retention, show_time};
+use archive::{Archive, Cut, Error, Timeline, show_time};
 use engine::catalog::HubView;
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 use node::Node;
 use platform::Disk;
 
-use super::{BackupError, BackupService, Location, off_runtime};
+use super::{BackupError, BackupService, Location};
 
 const SCRATCH_PREFIX: &str = "scratch-";
 
@@ -57,21 +57,6 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.
-struct Pin {
-    archive: Archive,
-    name: String,
-}
-
-impl Drop for Pin {
-    fn drop(&mut self) {
-        let (archive, name) = (self.archive.clone(), std::mem::take(&mut self.name));
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move { retention::unpin(&archive, &name).await });
-        }
-    }
-}
-
 pub(super) fn is_scratch(name: &str) -> bool {
     name.starts_with(SCRATCH_PREFIX)
 }
@@ -105,7 +90,7 @@ impl BackupService {
         let url =
             url.ok_or_else(|| BackupError::Disabled(name.clone()))?.parse::<Location>()?.url().to_owned();
         let is_current = |id: &String| own.is_some_and(|config| config.archive == *id);
-        let (bucket, mut found, mut unreadable) = (self.bucket(&url)?, Vec::new(), None);
+        let (bucket, mut found, mut unreadable) = (self.stores.bucket(&url)?, Vec::new(), None);
         let mut ids = bucket.archive_ids().await?;
         ids.retain(|id| selector.archive.as_ref().is_none_or(|wanted| wanted == id));
         for id in ids {
@@ -178,19 +163,5 @@ impl BackupService {
         let platform = self.node.platform();
         let name = format!("{SCRATCH_PREFIX}{:016x}.redb", platform.entropy.next_u64());
         Scratch { disk: Arc::clone(&platform.disk), path: self.node.staging_dir().join(name) }
-    }
-
-    /// Runs `work`, which may block on the disk, in one of the node's staging slots while the archive is pinned.
-    ///
-    /// The pin is best effort, so that read-only credentials suffice. Without it retention can make `work` fail.
-    pub async fn staging<T: Send + 'static>(
-        &self,
-        archive: &Archive,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
-    ) -> Result<T, BackupError> {
-        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
-        drop(retention::pin(archive, &pin.name, self.now()).await);
-        let _permit = self.stagings.acquire().await;
-        off_runtime(work).await
     }
 }

@@ -43,7 +43,7 @@ impl BackupService {
         };
         if is_newest
             && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
-            && let Ok(archive) = self.archive_of(&view)
+            && let Ok(archive) = self.stores.archive_of(&view)
         {
             if matches!(&outcome, Err(BackupError::Archive(error)) if error.is_damage()) {
                 // The next verification asks again if this fails.
@@ -73,7 +73,7 @@ impl BackupService {
             .await?;
             Ok(Verified { point, instances })
         };
-        self.staging(&archive, work).await
+        self.stores.staging(&archive, work).await
     }
 
     pub(super) async fn verify_regularly(&self) {
@@ -127,7 +127,7 @@ impl BackupService {
         hub: &HubView,
         pruned: &mut engine::time::Timestamp,
     ) -> Result<Option<String>, BackupError> {
-        let (archive, descriptor) = self.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
+        let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let pause = if last.as_ref().is_some_and(|it| it.error.is_empty()) {
             every

@@ -15,19 +15,19 @@ use runtime::observe::codes;
 
 use super::{record, stop};
 use crate::admin::drills::last_failure;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, ObjectStores};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in audit events.
 const CALLER: &str = "drill_cleanup";
 
 /// Polls only while a drill is not cleaned up. Never returns.
-pub(super) async fn run(service: &BackupService) {
+pub(super) async fn run(stores: &ObjectStores) {
     let mut seen = 0;
     loop {
-        seen = next_version(service.node(), seen).await;
-        while !Box::pin(round(service)).await {
-            seen = tokio::time::timeout(POLL_EVERY, next_version(service.node(), seen)).await.unwrap_or(seen);
+        seen = next_version(stores.node(), seen).await;
+        while !Box::pin(round(stores)).await {
+            seen = tokio::time::timeout(POLL_EVERY, next_version(stores.node(), seen)).await.unwrap_or(seen);
         }
     }
 }
@@ -48,14 +48,14 @@ async fn next_version(node: &Node, seen: u64) -> u64 {
 }
 
 /// Returns whether nothing is left to do.
-async fn round(service: &BackupService) -> bool {
-    let node = service.node();
+async fn round(stores: &ObjectStores) -> bool {
+    let node = stores.node();
     let Ok(all) = node.drills(None).await else { return false };
     export(node, &all);
     for drill in &all.drills {
         if !drill.is_cleaned
             && node.leads_catalog()
-            && let Err(why) = Box::pin(advance(service, &all, drill)).await
+            && let Err(why) = Box::pin(advance(stores, &all, drill)).await
         {
             tracing::debug!(drill = drill.id, %why, "the cleanup of a drill is postponed");
         }
@@ -63,8 +63,8 @@ async fn round(service: &BackupService) -> bool {
     all.drills.iter().all(|it| it.is_cleaned)
 }
 
-async fn advance(service: &BackupService, all: &Drills, drill: &Drill) -> Result<(), BackupError> {
-    let node = service.node();
+async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(), BackupError> {
+    let node = stores.node();
     if drill.is_abandoned(node.now()) {
         record(node, DrillStep::Abandon(drill.id), CALLER).await?;
     }
@@ -95,7 +95,7 @@ async fn advance(service: &BackupService, all: &Drills, drill: &Drill) -> Result
         }
     }
     if !drill.store.is_empty()
-        && let Err(error) = service.empty_location(&drill.store).await
+        && let Err(error) = stores.empty_location(&drill.store).await
     {
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
     }

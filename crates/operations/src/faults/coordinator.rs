@@ -19,7 +19,7 @@ use super::agent::{self, Call, Status};
 use super::plan::{Cluster, Plan, validate};
 use super::record;
 use crate::admin::convert::time;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{self, BackupError, ObjectStores};
 
 /// How long a restart may take to show in the replicas' reports.
 const ONSET: Duration = Duration::from_secs(3);
@@ -92,9 +92,9 @@ pub async fn list(node: &Node) -> FaultList {
 }
 
 /// Injects a fault, and returns once every node involved has confirmed it.
-pub async fn start(service: &BackupService, request: &NewFault, by: &str) -> Result<api::Fault, BackupError> {
-    let (node, seconds) = (service.node(), validate(request).map_err(refused)?);
-    service.require_edition().await?;
+pub async fn start(stores: &ObjectStores, request: &NewFault, by: &str) -> Result<api::Fault, BackupError> {
+    let (node, seconds) = (stores.node(), validate(request).map_err(refused)?);
+    backup::require_edition(node).await?;
     // Read first: the catalog refuses this fault if another starts after this read.
     let records = node.drills(None).await?;
     let (mut layout, leases) = (Box::pin(node.layout()).await?, node.leases().await?);
@@ -119,7 +119,7 @@ pub async fn start(service: &BackupService, request: &NewFault, by: &str) -> Res
     Box::pin(check_quorums(node, &layout, request, &plan, &records)).await?;
     let hub = request.hub.clone().unwrap_or_default();
     if request.kind.loses_data() && !records.is_scratch(&hub) {
-        Box::pin(check_backup(service, &hub)).await?;
+        Box::pin(check_backup(stores, &hub)).await?;
     }
     let drill = request.drill.as_ref().map_or(Some(0), |hub| {
         records.drills.iter().find(|it| it.hub == *hub && it.is_running()).map(|it| it.id)
@@ -227,11 +227,11 @@ async fn check_quorums(
         .map_err(|why| not_now(format!("after {} of {}{also}, {why}", request.kind, plan.target)))
 }
 
-async fn check_backup(service: &BackupService, name: &str) -> Result<(), BackupError> {
-    let status = service.status(name).await?;
+async fn check_backup(stores: &ObjectStores, name: &str) -> Result<(), BackupError> {
+    let status = backup::status(stores.node(), name).await?;
     let is_current = status.view.backup.is_enabled() && status.rpo.is_some() && status.problem.is_none();
     if is_current
-        && service
+        && stores
             .archive_of(&status.view)?
             .verification()
             .await?

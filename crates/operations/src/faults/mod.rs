@@ -18,15 +18,15 @@ use node::access::audited;
 use node::{HubError, Node};
 
 pub use self::coordinator::{list, start, stop};
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, ObjectStores};
 
 /// Serves fault injection and cleans up after drills until `stop`. `grpc` holds the URLs of this node's listeners.
-pub async fn run(service: Arc<BackupService>, grpc: Vec<String>, stop: impl Future<Output = ()>) {
+pub async fn run(stores: Arc<ObjectStores>, grpc: Vec<String>, stop: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = stop => {}
-        () = Box::pin(agent::serve(service.node(), grpc)) => {}
-        () = Box::pin(cleanup::run(&service)) => {}
+        () = Box::pin(agent::serve(stores.node(), grpc)) => {}
+        () = Box::pin(cleanup::run(&stores)) => {}
     }
 }
 

@@ -15,7 +15,7 @@ use runtime::observe::codes;
 
 use super::decision::{decision, record};
 use super::{handler, plan, start, volatile};
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, ObjectStores};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in receipts and audit events.
@@ -28,8 +28,8 @@ fn has_policy(hub: &HubView) -> bool {
 }
 
 /// Returns only when the node stops. It sends no request while no hub has a policy.
-pub(super) async fn run(service: &BackupService) {
-    let (node, mut known, mut logged) = (service.node(), service.node().known(), BTreeMap::new());
+pub(super) async fn run(stores: &ObjectStores) {
+    let (node, mut known, mut logged) = (stores.node(), stores.node().known(), BTreeMap::new());
     while known.wait_for(|it| it.hubs.iter().any(has_policy)).await.is_ok() {
         tokio::time::sleep(POLL_EVERY).await;
         let has_work =
@@ -40,7 +40,7 @@ pub(super) async fn run(service: &BackupService) {
         // Not the cached layout: an operator may have just withdrawn the policy.
         let (Ok(jobs), Ok(mut hubs)) = (node.recoveries().await, node.hubs().await) else { continue };
         hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
-        let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(service, hub, &jobs))).collect();
+        let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(stores, hub, &jobs))).collect();
         for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
             let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
             if logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
@@ -55,44 +55,40 @@ pub(super) async fn run(service: &BackupService) {
     }
 }
 
-async fn apply_policy(
-    service: &BackupService,
-    hub: &HubView,
-    jobs: &[RecoveryJob],
-) -> Result<(), BackupError> {
+async fn apply_policy(stores: &ObjectStores, hub: &HubView, jobs: &[RecoveryJob]) -> Result<(), BackupError> {
     let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
-            Box::pin(resolve(service.node(), hub, job)).await?;
+            Box::pin(resolve(stores.node(), hub, job)).await?;
         }
     }
-    let mut lost = service.node().lost_quorums();
+    let mut lost = stores.node().lost_quorums();
     lost.retain(|(id, _), _| *id == hub.id);
     let partitions: BTreeSet<u32> = lost.keys().map(|(_, partition)| partition.0).collect();
     let wait = hub.recovery.as_ref().and_then(|it| it.quorum_loss_wait).filter(|_| founding.is_none());
     // One plan covers all of them, so the latest loss counts.
     let due = lost.values().max().zip(wait).map(|(since, wait)| since.plus(Duration::from_secs(wait.into())));
-    if due.is_some_and(|due| due <= service.now()) {
-        return recover(service, hub, Vec::from_iter(partitions), CALLER).await;
+    if due.is_some_and(|due| due <= stores.node().now()) {
+        return recover(stores, hub, Vec::from_iter(partitions), CALLER).await;
     }
     if hub.volatile
-        && let Some(due) = Box::pin(volatile::due_partitions(service.node(), hub, partitions, founding)).await
+        && let Some(due) = Box::pin(volatile::due_partitions(stores.node(), hub, partitions, founding)).await
     {
-        return recover(service, hub, due, VOLATILE_CALLER).await;
+        return recover(stores, hub, due, VOLATILE_CALLER).await;
     }
     Ok(())
 }
 
 async fn recover(
-    service: &BackupService,
+    stores: &ObjectStores,
     hub: &HubView,
     partitions: Vec<u32>,
     by: &str,
 ) -> Result<(), BackupError> {
     let request = RecoverRequest { partitions, ..RecoverRequest::default() };
-    let mut plan = Box::pin(plan(service, &request, &hub.name)).await?;
+    let mut plan = Box::pin(plan(stores, &request, &hub.name)).await?;
     plan.job.set_trigger(Trigger::Automatic);
-    Box::pin(start(service, &plan, by)).await.map(drop)
+    Box::pin(start(stores.node(), &plan, by)).await.map(drop)
 }
 
 async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), BackupError> {

@@ -21,7 +21,7 @@ use runtime::observe::codes;
 
 use super::staging::archived;
 use crate::admin::lookup::find_node;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, ObjectStores};
 
 /// How long every node has to report its replicas.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(6);
@@ -54,12 +54,8 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
 }
 
 /// Forecasts the recovery of the requested partitions. Fails if `request.plan` is set and names another plan.
-pub async fn plan(
-    service: &BackupService,
-    request: &RecoverRequest,
-    name: &str,
-) -> Result<Plan, BackupError> {
-    let node = service.node();
+pub async fn plan(stores: &ObjectStores, request: &RecoverRequest, name: &str) -> Result<Plan, BackupError> {
+    let node = stores.node();
     // Jobs first: if one founds its lineage in between, the layout shows it.
     let (jobs, layout) = (node.recoveries().await?, node.layout().await?);
     let hub =
@@ -78,7 +74,7 @@ pub async fn plan(
     let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
     let partitions = situation.check_partitions(&request.partitions)?;
     let mut job = situation.job(node, request, &partitions)?;
-    let ends = archived(service, hub, &jobs, &partitions).await;
+    let ends = archived(stores, hub, &jobs, &partitions).await;
     let unreadable =
         ends.as_ref().err().map(|why| format!("The backup is not used, and may hold later writes: {why}."));
     for partition in partitions {
@@ -295,8 +291,8 @@ impl Situation<'_> {
 }
 
 /// Records a plan in the catalog. From then on the recovery runs without the caller.
-pub async fn start(service: &BackupService, plan: &Plan, by: &str) -> Result<RecoveryJob, BackupError> {
-    let (node, RecoveryJob { name, plan: hash, .. }) = (service.node(), &plan.job);
+pub async fn start(node: &Node, plan: &Plan, by: &str) -> Result<RecoveryJob, BackupError> {
+    let RecoveryJob { name, plan: hash, .. } = &plan.job;
     // A separate entry, because it must precede the rise of the cluster version that the job needs.
     if plan.job.trigger() != Trigger::Automatic {
         let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");

@@ -6,11 +6,12 @@ use api::{RecoveryPolicyChange, SCHEMA};
 use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 use engine::catalog::{Command, HubView};
 use engine::limits::NAME_BYTES_MAX;
+use node::Node;
 use node::access::audited;
 use runtime::observe::codes;
 
 use crate::admin::convert::parse_span;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, require_edition};
 
 const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -27,13 +28,12 @@ pub fn describe_policy(hub: &HubView) -> api::RecoveryPolicy {
 
 /// Applies a change and returns the resulting policy.
 pub async fn set_policy(
-    service: &BackupService,
+    node: &Node,
     name: &str,
     change: &RecoveryPolicyChange,
     by: &str,
 ) -> Result<api::RecoveryPolicy, BackupError> {
-    service.require_edition().await?;
-    let node = service.node();
+    require_edition(node).await?;
     let (hub, _) = node.current_hub(name).await?;
     let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
         .map_err(|why| BackupError::Recorded(&codes::RECOVERY_REFUSED, why))?;

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use super::staging;
 use crate::admin::nodes::check_removal_safe;
-use crate::backup::{BackupError, BackupService, awaits_takeover};
+use crate::backup::{BackupError, ObjectStores, awaits_takeover};
 
 /// How often a job is read, and a failed task retried, while the catalog announces no change.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -36,8 +36,8 @@ pub(super) fn blocked(why: impl std::fmt::Display) -> BackupError {
 }
 
 /// Runs this node's share of all recoveries until `stop`. It sends no request while there are none.
-pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
-    let (node, mut drivers) = (service.node(), JoinSet::new());
+pub async fn run(stores: Arc<ObjectStores>, stop: impl Future<Output = ()>) {
+    let (node, mut drivers) = (stores.node(), JoinSet::new());
     let discover = async {
         let (mut known, mut seen, mut started) = (node.known(), 0, BTreeSet::new());
         while let Ok(version) = known
@@ -50,7 +50,7 @@ pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
                 continue;
             };
             for job in jobs.into_iter().filter(|job| started.insert(job.id)) {
-                drivers.spawn(drive(Arc::clone(&service), job));
+                drivers.spawn(drive(Arc::clone(&stores), job));
             }
             seen = version;
         }
@@ -59,18 +59,18 @@ pub async fn run(service: Arc<BackupService>, stop: impl Future<Output = ()>) {
         biased;
         () = stop => {}
         () = staging::serve_logs(node) => {}
-        () = Box::pin(super::automatic::run(&service)) => {}
+        () = Box::pin(super::automatic::run(&stores)) => {}
         () = discover => {}
     }
     drivers.shutdown().await;
 }
 
 /// Follows one job until it has ended and its dead nodes are removed.
-async fn drive(service: Arc<BackupService>, mut job: RecoveryJob) {
-    let (node, mut known) = (service.node(), service.node().known());
+async fn drive(stores: Arc<ObjectStores>, mut job: RecoveryJob) {
+    let (node, mut known) = (stores.node(), stores.node().known());
     while job.is_running() {
         let version = known.borrow().cluster_settings.recovery_version;
-        match Box::pin(round(&service, &mut job)).await {
+        match Box::pin(round(&stores, &mut job)).await {
             Ok(true) => node.catalog_moved(),
             Ok(false) => {
                 let moved = known.wait_for(|it| it.cluster_settings.recovery_version != version);
@@ -87,8 +87,8 @@ async fn drive(service: Arc<BackupService>, mut job: RecoveryJob) {
 }
 
 /// Refreshes `job` and executes its due tasks. Returns whether the catalog accepted a result.
-async fn round(service: &BackupService, job: &mut RecoveryJob) -> Result<bool, BackupError> {
-    let node = service.node();
+async fn round(stores: &ObjectStores, job: &mut RecoveryJob) -> Result<bool, BackupError> {
+    let node = stores.node();
     let jobs = node.recoveries().await?;
     job.clone_from(jobs.iter().find(|it| it.id == job.id).ok_or_else(|| blocked("its receipt has expired"))?);
     let (job, leads) = (&*job, node.leads_catalog());
@@ -101,7 +101,7 @@ async fn round(service: &BackupService, job: &mut RecoveryJob) -> Result<bool, B
     else {
         return report(node, job, RecoveryStep::Abandon(())).await;
     };
-    let executor = Executor { service, job, jobs: &jobs, view };
+    let executor = Executor { stores, job, jobs: &jobs, view };
     let running: Vec<_> = tasks.into_iter().map(|task| Box::pin(executor.execute(task))).collect();
     let outcomes: Vec<_> = stream::iter(running).buffer_unordered(TASKS_MAX).collect().await;
     let advanced = outcomes.iter().any(|outcome| matches!(outcome, Ok(true)));
@@ -131,7 +131,7 @@ async fn report(node: &Node, job: &RecoveryJob, step: RecoveryStep) -> Result<bo
 
 /// One round of one job.
 struct Executor<'a> {
-    service: &'a BackupService,
+    stores: &'a ObjectStores,
     job: &'a RecoveryJob,
     jobs: &'a [RecoveryJob],
     view: HubView,
@@ -139,23 +139,23 @@ struct Executor<'a> {
 
 impl Executor<'_> {
     async fn execute(&self, task: Task<'_>) -> Result<bool, BackupError> {
-        let Self { service, job, .. } = *self;
+        let Self { stores, job, .. } = *self;
         let step = match task {
             Task::Seal => RecoveryStep::Sealed(self.seal().await?),
             Task::Select => RecoveryStep::Selected(self.select().await?),
             Task::Fence => self.fence().await.map(RecoveryStep::Fenced)?,
-            Task::Stage(part) => RecoveryStep::Cursors(staging::stage(service, job, part).await?),
+            Task::Stage(part) => RecoveryStep::Cursors(staging::stage(stores, job, part).await?),
             Task::Announce(partition) => {
                 let failed =
                     |why| blocked(format!("partition {partition} did not report its message cursors: {why}"));
                 RecoveryStep::Cursors(self.announce(partition).await.map_err(failed)?)
             }
-            Task::Adopt(part) => RecoveryStep::Adopted(staging::adopt(service, job, part).await?),
+            Task::Adopt(part) => RecoveryStep::Adopted(staging::adopt(stores, job, part).await?),
             Task::AwaitReplicas if self.is_replicated().await? => RecoveryStep::Replicated(()),
             Task::AwaitReplicas => return Ok(false),
             Task::Thaw => self.thaw().await.map(RecoveryStep::Thawed)?,
         };
-        report(service.node(), job, step).await
+        report(stores.node(), job, step).await
     }
 
     fn groups(&self) -> Vec<(HubId, PartitionId)> {
@@ -164,11 +164,11 @@ impl Executor<'_> {
 
     /// Soft-deleted hubs are recovered too.
     fn hub(&self) -> Result<Arc<Hub>, Unavailable> {
-        self.service.node().hub_here(self.view.id).ok_or(Unavailable::NotLeading)
+        self.stores.node().hub_here(self.view.id).ok_or(Unavailable::NotLeading)
     }
 
     async fn seal(&self) -> Result<SealReport, BackupError> {
-        let (node, mut replicas) = (self.service.node(), BTreeMap::new());
+        let (node, mut replicas) = (self.stores.node(), BTreeMap::new());
         for group in self.groups() {
             let failed = |why| blocked(format!("cannot seal the replica of partition {}: {why}", group.1));
             let sealed = node.seal_replica(group, Lineage(self.job.lineage)).await.map_err(failed)?;
@@ -180,7 +180,7 @@ impl Executor<'_> {
     async fn select(&self) -> Result<Selections, BackupError> {
         let (job, hub) = (self.job, HubView { backup: self.job.backup.clone(), ..self.view.clone() });
         let numbers: BTreeSet<u32> = job.partitions.iter().map(|it| it.partition).collect();
-        let ends = match staging::archived(self.service, &hub, self.jobs, &numbers).await {
+        let ends = match staging::archived(self.stores, &hub, self.jobs, &numbers).await {
             Err(error) if job.partitions.iter().any(|it| it.approved.from_archive) => return Err(error),
             ends => ends.ok(),
         };
@@ -204,7 +204,7 @@ impl Executor<'_> {
         let lineages = self.groups().into_iter().map(|group| (group, Lineage(job.lineage))).collect();
         let lost = job.lost.iter().filter(|node| !job.sealed.contains(node)).copied().map(NodeId).collect();
         let attested = job.dead.iter().copied().map(NodeId).collect();
-        self.service.node().fence(&lineages, &lost, &attested).await.map_err(blocked)
+        self.stores.node().fence(&lineages, &lost, &attested).await.map_err(blocked)
     }
 
     async fn announce(&self, partition: u32) -> Result<CursorReport, Unavailable> {
@@ -218,7 +218,7 @@ impl Executor<'_> {
     async fn is_replicated(&self) -> Result<bool, Unavailable> {
         let needed = if self.job.accept_single_copy { 1 } else { self.view.replicas_min as usize };
         let asked: Vec<_> =
-            self.groups().into_iter().map(|it| self.service.node().members_following(it)).collect();
+            self.groups().into_iter().map(|it| self.stores.node().members_following(it)).collect();
         Ok(try_join_all(asked).await?.iter().all(|(members, _)| members.voters.len() >= needed))
     }
 
@@ -227,7 +227,7 @@ impl Executor<'_> {
         // Before the first message of the new lineage, which no cut of the old archive could contain.
         if backup.is_enabled() && !awaits_takeover(&self.view, &hub).await? {
             // A store outage must not block writes, and the backup coordinator uploads the descriptor later.
-            drop(tokio::time::timeout(VOTERS_WAIT, Box::pin(self.service.describe(&self.view))).await);
+            drop(tokio::time::timeout(VOTERS_WAIT, Box::pin(self.stores.describe(&self.view))).await);
             hub.maintain_all(&Operation::Configure(backup.clone())).await?;
         }
         // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.

@@ -21,7 +21,7 @@ use storage::tables::snapshot;
 use tokio::time::timeout;
 
 use super::runner::blocked;
-use crate::backup::{BackupError, BackupService, off_runtime};
+use crate::backup::{BackupError, ObjectStores, off_runtime};
 
 /// The node call that reads a sealed log.
 const LOG_SERVICE: u32 = 100;
@@ -45,7 +45,7 @@ struct LogRequest {
 
 /// The last restorable entry of each partition whose current lineage is in the hub's archive.
 pub(super) async fn archived(
-    service: &BackupService,
+    stores: &ObjectStores,
     hub: &HubView,
     jobs: &[RecoveryJob],
     partitions: &BTreeSet<u32>,
@@ -53,7 +53,7 @@ pub(super) async fn archived(
     if !hub.backup.is_enabled() {
         return Ok(BTreeMap::new());
     }
-    let (archive, mut reads) = (&service.archive_of(hub)?, Vec::new());
+    let (archive, mut reads) = (&stores.archive_of(hub)?, Vec::new());
     for &partition in partitions {
         let mut closed_by = jobs.iter().filter(|job| job.has_founded() && job.backup.archive == archive.id);
         if !closed_by.any(|job| job.partition(partition).is_some()) {
@@ -115,11 +115,11 @@ fn paths(node: &Node, job: &RecoveryJob, part: &PartitionRecovery) -> (PathBuf, 
 
 /// Builds a partition's table from its selected sources, replacing any earlier attempt.
 pub(super) async fn stage(
-    service: &BackupService,
+    stores: &ObjectStores,
     job: &RecoveryJob,
     part: &PartitionRecovery,
 ) -> Result<CursorReport, BackupError> {
-    let (node, partition) = (service.node(), part.partition);
+    let (node, partition) = (stores.node(), part.partition);
     let (tail, (path, _), part) = (fetch_tail(node, job, part).await?, paths(node, job, part), part.clone());
     let files = node.seal_files((HubId(job.hub), PartitionId(partition)), job.old_lineage(partition));
     if part.selected.is_empty() {
@@ -143,7 +143,7 @@ pub(super) async fn stage(
         };
         return off_runtime(work).await;
     }
-    let (archive, _) = service.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
+    let (archive, _) = stores.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
     let source = archive.clone();
     let work = async move || {
         let (index, meter) = (part.selected.base_through, Meter::default());
@@ -155,18 +155,18 @@ pub(super) async fn stage(
             Source::open(&source, partition, point, &meter).await?.stage(&files.disk, &path).await?;
         Ok(recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail))?)
     };
-    service.staging(&archive, work).await
+    stores.staging(&archive, work).await
 }
 
 /// Starts the new lineage in the staged table. If a crash has left that in another state, it is staged again.
 pub(super) async fn adopt(
-    service: &BackupService,
+    stores: &ObjectStores,
     job: &RecoveryJob,
     part: &PartitionRecovery,
 ) -> Result<AdoptedTable, BackupError> {
     let attempt = || {
         let (disk, (staged, ready)) =
-            (service.node().disk_of(HubId(job.hub)), paths(service.node(), job, part));
+            (stores.node().disk_of(HubId(job.hub)), paths(stores.node(), job, part));
         let (job, part) = (job.clone(), part.clone());
         off_runtime(async move || {
             let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part)?;
@@ -177,7 +177,7 @@ pub(super) async fn adopt(
     if let Ok(adopted) = attempt().await {
         return Ok(adopted);
     }
-    stage(service, job, part).await?;
+    stage(stores, job, part).await?;
     Ok(attempt().await?)
 }
 

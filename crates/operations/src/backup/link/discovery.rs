@@ -41,7 +41,7 @@ impl BackupService {
         let urls: BTreeSet<String> = hubs.iter().map(|hub| hub.backup.url.clone()).collect();
         let mut outcome = Ok(());
         for url in urls {
-            let Ok(bucket) = self.bucket(&url) else { continue };
+            let Ok(bucket) = self.stores.bucket(&url) else { continue };
             let Ok(marker) = pending_request(&bucket, &backups.cluster).await else { continue };
             for hub in &hubs {
                 if hub.backup.url == url && checked.get(&hub.id) != Some(&marker) {
@@ -57,7 +57,7 @@ impl BackupService {
     /// Enters the link that names this hub as its owner, or as an owner that it has superseded.
     async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<(), BackupError> {
         let url = hub.backup.url.clone();
-        let bucket = self.bucket(&url)?;
+        let bucket = self.stores.bucket(&url)?;
         // An unmounted directory must not count as one without records.
         bucket.open(&hub.backup.archive).await?;
         let Some(record) = LinkStore::new(bucket, &hub.name).newest().await? else { return Ok(()) };

@@ -54,7 +54,7 @@ async fn poll(service: &BackupService, hub: &Hub) {
 }
 
 async fn read(service: &BackupService, hub: &str, state: &GateState) -> Result<Record, BackupError> {
-    let store = LinkStore::new(service.bucket(&state.config.url)?, hub);
+    let store = LinkStore::new(service.stores.bucket(&state.config.url)?, hub);
     if state.record > 0 {
         let record = store.read_on(state.record).await?;
         // The hub may have entered a new link since.

@@ -158,7 +158,7 @@ impl Host for NodeHost<'_> {
         monitor::announce(self.service, &hub, Lifecycle::LinkSwitchoverStarted, record.request.id, cause)
             .await;
         // The standby takes the hub's policies from the descriptor.
-        Box::pin(self.service.describe(&view)).await?;
+        Box::pin(self.service.stores.describe(&view)).await?;
         Ok(self.service.drain_queues(view.id, record).await?)
     }
 
@@ -192,7 +192,8 @@ impl Host for NodeHost<'_> {
             return error.map_or(Ok(None), |error| Err(error.into()));
         };
         if is_final {
-            let (_, descriptor) = self.service.bucket(&self.link.row.url)?.open(&record.archive).await?;
+            let (_, descriptor) =
+                self.service.stores.bucket(&self.link.row.url)?.open(&record.archive).await?;
             cut.adopted.owner = self.fit(descriptor.hub).await?.owner.unwrap_or_default();
         }
         Ok(Some(cut))
@@ -200,7 +201,7 @@ impl Host for NodeHost<'_> {
 
     async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
         let (service, row, adopted) = (self.service, &self.link.row, transfer.cut.adopted.clone());
-        let (archive, descriptor) = service.bucket(&row.url)?.open(&transfer.archive).await?;
+        let (archive, descriptor) = service.stores.bucket(&row.url)?.open(&transfer.archive).await?;
         // A cluster restore competes for the same claim.
         if archive.supersede(&Claim { by: CLAIMANT.to_owned(), at: self.now().into() }).await?.by != CLAIMANT
         {
@@ -232,7 +233,7 @@ impl Host for NodeHost<'_> {
     async fn activate(&self) -> Result<bool, Failure> {
         let (view, hub) = self.hub().await?;
         // Before the first write, so that the hub never runs without its backup.
-        Box::pin(self.service.publish_hub(&view.name)).await?;
+        Box::pin(self.service.stores.publish_hub(&view.name)).await?;
         if !self.is_replicated(&view, &hub).await.map_err(BackupError::from)? {
             return Ok(false);
         }

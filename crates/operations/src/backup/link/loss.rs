@@ -65,7 +65,9 @@ impl BackupService {
         let queued = self.queued_writes(view.id, u64::MAX).await?;
         let mut loss = if view.backup.archive == transfer.archive {
             match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
-                Ok(ends) => Box::pin(self.applied_beyond(self.archive_of(view)?, transfer, ends)).await?,
+                Ok(ends) => {
+                    Box::pin(self.applied_beyond(self.stores.archive_of(view)?, transfer, ends)).await?
+                }
                 Err(why) if [&codes::BACKUP_FORKED, &codes::RESTORE_REFUSED].contains(&why.code()) => {
                     Loss { note: format!("The old owner cannot archive its log: {why}. "), ..Loss::default() }
                 }
@@ -115,7 +117,7 @@ impl BackupService {
             }
             Ok(Loss { requests, note })
         };
-        self.staging(&pinned, work).await
+        self.stores.staging(&pinned, work).await
     }
 
     /// The archive and the cut after which a failover's lost requests lie.
@@ -127,7 +129,7 @@ impl BackupService {
         let link = self.link(hub).await?;
         let transfer = link.record.transfers.iter().find(|it| it.id == id && it.is_failover());
         let transfer = transfer.ok_or_else(|| refused(format!("task hub {hub:?} has no failover {id}")))?;
-        let (archive, _) = self.bucket(&link.row.url)?.open(&transfer.archive).await?;
+        let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
         let cut = cut_points(&archive, transfer).await?;
         Ok((archive, cut))
     }

@@ -105,7 +105,7 @@ impl BackupService {
     }
 
     fn link_store(&self, row: &LinkRow) -> Result<LinkStore, BackupError> {
-        Ok(LinkStore::new(self.bucket(&row.url)?, &row.hub))
+        Ok(LinkStore::new(self.stores.bucket(&row.url)?, &row.hub))
     }
 
     fn link_member(&self, cluster: &str) -> Member {

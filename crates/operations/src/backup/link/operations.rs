@@ -18,7 +18,7 @@ use runtime::observe::codes;
 use super::stager::{Task, best_cut};
 use super::{CLAIMANT, Link, observed, refused, report};
 use crate::backup::report::millis;
-use crate::backup::{BackupError, BackupService, Location};
+use crate::backup::{BackupError, BackupService, Location, require_edition};
 
 const TIMEOUT_SECONDS: u32 = 30;
 const TIMEOUT_SECONDS_MAX: u32 = 3_600;
@@ -103,7 +103,7 @@ impl BackupService {
         archive: Option<&str>,
         by: &str,
     ) -> Result<HubLink, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         if !is_hub_name(hub) {
             return Err(HubError::InvalidName(hub.to_owned()).into());
         }
@@ -120,9 +120,10 @@ impl BackupService {
                 "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
             )));
         }
-        let cluster =
-            Some(backups.cluster).filter(|id| !id.is_empty()).unwrap_or_else(|| hex::encode(self.nonce()));
-        let bucket = self.bucket(&url)?;
+        let cluster = Some(backups.cluster)
+            .filter(|id| !id.is_empty())
+            .unwrap_or_else(|| hex::encode(self.stores.nonce()));
+        let bucket = self.stores.bucket(&url)?;
         let store = LinkStore::new(bucket.clone(), hub);
         let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &cluster)).await?;
         let config = LinkConfig { cluster, lease_ms: record.lease_ms };
@@ -254,7 +255,7 @@ impl BackupService {
     /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
     async fn link_for_failover(&self, hub: &str) -> Result<Link, BackupError> {
         let mut link = self.current_link(hub).await?;
-        let (bucket, record) = (self.bucket(&link.row.url)?, &mut link.record);
+        let (bucket, record) = (self.stores.bucket(&link.row.url)?, &mut link.record);
         if record.state() == State::FailingOver {
             return Ok(link);
         }
@@ -280,7 +281,7 @@ impl BackupService {
     async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, BackupError> {
         check_standby(link)?;
         let (Link { row, record, .. }, mut warnings) = (link, Vec::new());
-        let (bucket, hub) = (self.bucket(&row.url)?, &row.hub);
+        let (bucket, hub) = (self.stores.bucket(&row.url)?, &row.hub);
         if record.state() == State::Joining {
             return Err(refused(format!(
                 "the owner has never accepted the link, so it would serve again if it returned; \

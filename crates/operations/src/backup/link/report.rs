@@ -152,7 +152,7 @@ impl BackupService {
             None => {
                 receipt.note =
                     Some("The old owner has not returned, so more requests may be lost.".to_owned());
-                let (archive, _) = self.bucket(&link.row.url)?.open(&transfer.archive).await?;
+                let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
                 let listed =
                     tokio::time::timeout(RECEIPT_WAIT, Box::pin(loss::archived_beyond(&archive, transfer)));
                 listed.await.ok().and_then(Result::ok).unwrap_or_default()

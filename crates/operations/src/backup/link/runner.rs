@@ -100,7 +100,7 @@ async fn assign(service: &BackupService, link: &mut Link) -> Result<(), BackupEr
     if link.row.reserved == 0 {
         return service.step_link(&link.row, LinkStep::Retire(0)).await;
     }
-    let (_, descriptor) = service.bucket(&link.row.url)?.open(&link.record.archive).await?;
+    let (_, descriptor) = service.stores.bucket(&link.row.url)?.open(&link.record.archive).await?;
     let layout = service.node.layout().await?;
     let (hub, founder, _) = service.fit(descriptor.hub, &layout).await?;
     let wanted = ReplicasWanted {

@@ -181,7 +181,7 @@ impl BackupService {
         let Ok(mut tables) = timeout(patience, Arc::clone(&stager.tables).lock_owned()).await else {
             return Ok(None);
         };
-        let (bucket, suffix, lineage) = (self.bucket(&call.url)?, call.suffix(), call.lineage);
+        let (bucket, suffix, lineage) = (self.stores.bucket(&call.url)?, call.suffix(), call.lineage);
         if tables.as_ref().is_none_or(|(open, _)| *open != suffix) {
             let (archive, _) = bucket.open(&call.archive).await?;
             let paths = self.standby_paths(call, archive.partitions);

@@ -22,7 +22,7 @@ use partition::messages::Unavailable;
 
 use self::scan::{Found, Scan};
 pub(super) use self::scan::{client_request, for_each_applied};
-use super::{BackupError, BackupService, Selector};
+use super::{BackupError, BackupService, Selector, require_edition};
 
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ pub struct Replay {
 impl BackupService {
     /// Lists the selected commands and, unless it is a dry run, resubmits them in their original order.
     pub async fn replay(&self, request: Replay, meter: Arc<Meter>) -> Result<ReplayReceipt, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         let Replay { selector, options, by, .. } = &request;
         let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
         if !options.dry_run && hub.maintenance_of_all().await?.iter().any(|it| !it.state.freezes.is_empty()) {
@@ -73,7 +73,7 @@ impl BackupService {
             }
             Ok(scan)
         };
-        let Scan { mut found, other_kinds, .. } = self.staging(&archive, work).await?;
+        let Scan { mut found, other_kinds, .. } = self.stores.staging(&archive, work).await?;
         found.sort_by_key(|it| it.at);
         for command in found.iter_mut().filter(|it| !options.again && contains(&target, &archive, it)) {
             command.listed.outcome = ReplayOutcome::Present;
@@ -109,7 +109,7 @@ impl BackupService {
                 selector.hub
             )));
         };
-        Ok((self.bucket(&origin.url)?.open(&origin.archive).await?.0, origin.cut))
+        Ok((self.stores.bucket(&origin.url)?.open(&origin.archive).await?.0, origin.cut))
     }
 }
 

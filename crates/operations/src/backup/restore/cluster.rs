@@ -10,7 +10,7 @@ use node::HUB_DEFAULT;
 use node::access::audit_event;
 
 use super::{RestorePlan, Target};
-use crate::backup::{BackupError, BackupService, Location, RestorePoint};
+use crate::backup::{BackupError, BackupService, Location, RestorePoint, require_edition};
 
 /// The arguments of a cluster restore.
 #[derive(Debug, Clone, Default)]
@@ -43,7 +43,7 @@ pub struct ClusterPlan {
 impl BackupService {
     /// Reads the newest catalog snapshot and plans the restore of each hub. Changes nothing.
     pub async fn plan_cluster_restore(&self, request: &ClusterRequest) -> Result<ClusterPlan, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         let url = request.from.parse::<Location>()?.url().to_owned();
         let (jobs, existing) = (self.node.backups().await?.restores, self.node.hubs().await?);
         let is_restored = |origin: Option<&Origin>| origin.is_some_and(|it| it.supersedes);
@@ -55,7 +55,7 @@ impl BackupService {
                 hub.name
             )));
         }
-        let (bucket, own) = (self.bucket(&url)?, self.node.backups().await?.cluster);
+        let (bucket, own) = (self.stores.bucket(&url)?, self.node.backups().await?.cluster);
         let mut snapshots = bucket.catalogs(request.cluster.as_deref()).await?;
         snapshots.retain(|snapshot| snapshot.cluster != own);
         let (mut snapshot, here) = (choose(&snapshots, &url)?.clone(), bucket.archive_ids().await?);
@@ -99,7 +99,7 @@ impl BackupService {
             Some(origin) => (origin.url.clone(), &origin.archive),
             None => (hub.url.clone(), &hub.archive),
         };
-        let (archive, descriptor) = self.bucket(&url)?.open(id).await?;
+        let (archive, descriptor) = self.stores.bucket(&url)?.open(id).await?;
         if archive.superseded().await?.is_some() {
             return Err(BackupError::Superseded(hub.name.clone()));
         }
@@ -135,7 +135,7 @@ impl BackupService {
         let default = snapshot
             .default_backup
             .clone()
-            .map(|it| Command::SetBackup(SetBackup { nonce: self.nonce(), ..it }));
+            .map(|it| Command::SetBackup(SetBackup { nonce: self.stores.nonce(), ..it }));
         let settings = Some(snapshot.settings).filter(|it| *it != SetClusterSettings::default());
         let commands = new
             .cloned()
@@ -149,7 +149,8 @@ impl BackupService {
         let mut outcome = Ok(());
         for _ in 0..=jobs.len() {
             let version = self.node.cluster_settings().await?.version;
-            let import = ApplyPlan { token: self.nonce(), version, steps: steps.clone(), request: None };
+            let import =
+                ApplyPlan { token: self.stores.nonce(), version, steps: steps.clone(), request: None };
             outcome = self.node.change_catalog("", Command::ApplyPlan(import)).await.map(drop);
             if outcome.is_ok() {
                 break;

@@ -9,7 +9,7 @@ use node::HubError;
 use node::layout::{Layout, ReplicasWanted};
 use runtime::observe::codes;
 
-use crate::backup::{BackupError, BackupService, RestorePoint, coordinator};
+use crate::backup::{BackupError, BackupService, RestorePoint, publish, require_edition};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
 const LINEAGE_LEAP: u64 = 16;
@@ -42,7 +42,7 @@ impl BackupService {
         target: &Target,
         requested: Option<Timestamp>,
     ) -> Result<RestorePlan, BackupError> {
-        self.require_edition().await?;
+        require_edition(&self.node).await?;
         let (Target::New(name) | Target::Replace(name)) = target;
         let (layout, backups) = (self.node.layout().await?, self.node.backups().await?);
         if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
@@ -58,7 +58,7 @@ impl BackupService {
         let source = &point.descriptor;
         // A replacement keeps today's policies: they describe the cluster, not the data.
         let wanted = match replaced {
-            Some(old) => coordinator::definition(old, &self.node.leases().await?),
+            Some(old) => publish::definition(old, &self.node.leases().await?),
             None => source.hub.clone(),
         };
         let wanted = CreateHub {

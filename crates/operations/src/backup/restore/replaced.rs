@@ -30,7 +30,7 @@ struct Outage {
 
 impl BackupService {
     async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, BackupError> {
-        let statuses = (0..).map(PartitionId).zip(self.status(&view.name).await?.partitions);
+        let statuses = (0..).map(PartitionId).zip(manage::status(&self.node, &view.name).await?.partitions);
         let mut groups = Vec::from_iter(statuses.filter(|(_, it)| it.is_none()).map(|(it, _)| (view.id, it)));
         if groups.is_empty() {
             return Ok(Outage::default());

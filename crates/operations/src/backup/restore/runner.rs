@@ -143,7 +143,7 @@ impl BackupService {
         files: &Arc<Mutex<()>>,
     ) -> Result<Founding, BackupError> {
         let origin = job.origin.clone();
-        let (archive, _) = self.bucket(&origin.url)?.open(&origin.archive).await?;
+        let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
         let owner = job.hub.owner.clone().unwrap_or_default();
         let mut adopted = AdoptLineage { lineage: origin.lineage, owner, ..AdoptLineage::default() };
         let mut needs_fence = false;
@@ -163,7 +163,7 @@ impl BackupService {
             let _writing = writing;
             Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted).await?)
         };
-        let founding = self.staging(&archive, work).await?;
+        let founding = self.stores.staging(&archive, work).await?;
         if needs_fence {
             Box::pin(self.fence_replaced(job)).await?;
         }

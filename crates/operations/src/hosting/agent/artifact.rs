@@ -11,7 +11,7 @@ use runtime::webhook::post;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use crate::backup::BackupService;
+use crate::backup::ObjectStores;
 
 /// An artifact is held in memory until it is installed.
 const BYTES_MAX: usize = 256 << 20;
@@ -46,7 +46,7 @@ fn file_name(url: &Url) -> &str {
     url.path_segments().and_then(|mut segments| segments.next_back()).unwrap_or_default()
 }
 
-pub(super) async fn fetch(stores: &BackupService, artifact: &Artifact) -> Result<Download, String> {
+pub(super) async fn fetch(stores: &ObjectStores, artifact: &Artifact) -> Result<Download, String> {
     let (url, shown) = (parse_url(&artifact.url)?, public_url(artifact));
     let outcome = tokio::time::timeout(FETCH_TIMEOUT, Box::pin(read(stores, url.clone()))).await;
     let outcome = outcome.unwrap_or_else(|_| Err(format!("not complete after {FETCH_TIMEOUT:?}")));
@@ -70,7 +70,7 @@ fn check_hash(bytes: &[u8], expected: &str, is_isolated: bool) -> Result<(), Str
     }
 }
 
-async fn read(stores: &BackupService, url: Url) -> Result<Bytes, String> {
+async fn read(stores: &ObjectStores, url: Url) -> Result<Bytes, String> {
     match url.scheme() {
         "file" => tokio::task::spawn_blocking(move || read_file(&url)).await.map_err(|it| it.to_string())?,
         "http" | "https" => download(url).await,

@@ -72,7 +72,7 @@ pub(super) async fn prepare(
     let home = workspace.directory(version);
     if !home.is_dir() {
         let download = match &definition.artifact {
-            Some(artifact) => Some(artifact::fetch(&agent.backup, artifact).await?),
+            Some(artifact) => Some(artifact::fetch(&agent.stores, artifact).await?),
             None => None,
         };
         workspace.install(version, download, user, agent.node.platform().entropy.next_u64()).await?;

@@ -22,14 +22,14 @@ pub use self::environment::{Endpoint, Endpoints};
 use self::output::Page;
 use self::supervisor::Instance;
 use super::calls::{HostReport, StopMode};
-use crate::backup::BackupService;
+use crate::backup::ObjectStores;
 
 /// This node's hosted processes.
 #[derive(Debug)]
 pub struct Agent {
     pub(super) node: Arc<Node>,
     /// Has the object store clients, for artifacts.
-    backup: Arc<BackupService>,
+    stores: Arc<ObjectStores>,
     access: Arc<Access>,
     endpoints: Endpoints,
     /// By service name. An entry outlives its assignment, so that its output stays readable.
@@ -46,9 +46,9 @@ struct Slot {
 
 impl Agent {
     /// An agent without instances. They will reach this node at `endpoints`.
-    pub fn new(backup: Arc<BackupService>, access: Arc<Access>, endpoints: Endpoints) -> Arc<Self> {
-        let (node, is_shutting_down) = (Arc::clone(backup.node()), AtomicBool::new(false));
-        Arc::new(Self { node, backup, access, endpoints, slots: Mutex::default(), is_shutting_down })
+    pub fn new(stores: Arc<ObjectStores>, access: Arc<Access>, endpoints: Endpoints) -> Arc<Self> {
+        let (node, is_shutting_down) = (Arc::clone(stores.node()), AtomicBool::new(false));
+        Arc::new(Self { node, stores, access, endpoints, slots: Mutex::default(), is_shutting_down })
     }
 
     fn slots(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {

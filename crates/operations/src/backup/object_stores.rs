@@ -1,0 +1,89 @@
+//! A node's access to object stores, which backup, recovery, drills, hosting and bootstrap share.
+
+use std::sync::Arc;
+
+use archive::{Archive, Bucket, retention};
+use bytes::Bytes;
+use engine::catalog::HubView;
+use engine::catalog::backup::BACKUP_SINCE;
+use node::Node;
+use tokio::sync::Semaphore;
+
+use super::{BackupError, TRANSFERS_MAX, off_runtime, store};
+
+/// Connects to object stores with a node's credentials, and limits how many archives the node stages at once.
+#[derive(Debug)]
+pub struct ObjectStores {
+    pub(super) node: Arc<Node>,
+    clients: store::Stores,
+    stagings: Semaphore,
+}
+
+impl ObjectStores {
+    /// Connects to nothing until a location is used.
+    pub fn new(node: Arc<Node>) -> Arc<Self> {
+        Arc::new(Self { node, clients: store::Stores::default(), stagings: Semaphore::new(TRANSFERS_MAX) })
+    }
+
+    /// The node whose settings and credentials it uses.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    pub(super) fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, BackupError> {
+        self.clients.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)
+    }
+
+    /// Connects to a backup location.
+    pub fn bucket(&self, url: &str) -> Result<Bucket, BackupError> {
+        self.node.faults.check_archive(None)?;
+        let store = self.client(url)?;
+        Ok(Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) })
+    }
+
+    /// Deletes every object at a drill's scratch location.
+    pub(crate) async fn empty_location(&self, url: &str) -> Result<(), BackupError> {
+        Ok(self.client(url)?.delete_all().await?)
+    }
+
+    /// The archive that a hub currently writes.
+    pub fn archive_of(&self, hub: &HubView) -> Result<Archive, BackupError> {
+        if !hub.backup.is_enabled() {
+            return Err(BackupError::Disabled(hub.name.clone()));
+        }
+        Ok(Archive::of(hub, self.bucket(&hub.backup.url)?))
+    }
+
+    pub(super) fn nonce(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.node.platform().entropy.next_u64().to_be_bytes())
+    }
+
+    /// Runs `work`, which may block on the disk, in one of the node's staging slots while the archive is pinned.
+    ///
+    /// The pin is best effort, so that read-only credentials suffice. Without it retention can make `work` fail.
+    pub(crate) async fn staging<T: Send + 'static>(
+        &self,
+        archive: &Archive,
+        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
+    ) -> Result<T, BackupError> {
+        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
+        drop(retention::pin(archive, &pin.name, self.node.now()).await);
+        let _permit = self.stagings.acquire().await;
+        off_runtime(work).await
+    }
+}
+
+/// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.
+struct Pin {
+    archive: Archive,
+    name: String,
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        let (archive, name) = (self.archive.clone(), std::mem::take(&mut self.name));
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { retention::unpin(&archive, &name).await });
+        }
+    }
+}
