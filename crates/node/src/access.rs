@@ -1,10 +1,10 @@
 //! Access to the catalog's credentials and audit log. `ingress::auth` authenticates callers.
 
 use engine::catalog::{self, Approval, AuditPage, Audited, CredentialView, RecordAuditEvent, Refusal};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use runtime::observe::codes::{self, Code};
 
-use super::hub::mismatch;
 use super::{HubError, Node};
 
 /// First cluster version with two-person approval.
@@ -47,10 +47,7 @@ pub fn barred(refusal: Refusal) -> &'static Code {
 impl Node {
     /// Reads all credentials from the catalog.
     pub async fn credentials(&self) -> Result<Vec<CredentialView>, Unavailable> {
-        match self.ask_catalog(Query::Credentials).await? {
-            QueryResult::Credentials(credentials) => Ok(credentials),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Credentials).await
     }
 
     /// Requests for two-person approval.
@@ -58,18 +55,12 @@ impl Node {
         if self.gateway().agreed().edition() < APPROVALS_SINCE {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Query::Approvals).await? {
-            QueryResult::Approvals(approvals) => Ok(approvals),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Approvals).await
     }
 
     /// A page of the audit log.
     pub async fn audit_events(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
-        match self.ask_catalog(Query::AuditEvents { after, limit }).await? {
-            QueryResult::AuditEvents(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::AuditEvents { after, limit }).await
     }
 
     /// Audits the intent or outcome of an operation outside the catalog. An operation that cannot be audited must not
@@ -78,7 +69,7 @@ impl Node {
         match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(audit_event))).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(HubError::Barred(refusal)),
-            _ => Err(mismatch().into()),
+            _ => Err(Unavailable::unexpected_reply().into()),
         }
     }
 }

@@ -9,10 +9,10 @@ use engine::partition::collections::{
 use engine::partition::command::Command;
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::singletons::Singleton;
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
 use super::Hub;
-use super::hub::mismatch;
 
 impl Hub {
     /// Reads one partition's collections.
@@ -24,10 +24,7 @@ impl Hub {
         if self.gateway.agreed().edition() < COLLECTIONS_SINCE {
             return Ok(ReadResult::default());
         }
-        match self.question(partition, Query::Collections(Box::new(selection.into()))).await? {
-            QueryResult::Collections(result) => Ok(*result),
-            _ => Err(mismatch()),
-        }
+        Ok(*self.query(partition, query::Collections(Box::new(selection.into()))).await?)
     }
 
     /// Commits a transaction, and counts its outcome.
@@ -66,9 +63,6 @@ impl Hub {
 
     /// The holder of a partition's active role.
     pub async fn active_process(&self, partition: PartitionId) -> Result<Option<Singleton>, Unavailable> {
-        match self.question(partition, Query::Singleton { name: ACTIVE_PROCESS.to_owned() }).await? {
-            QueryResult::Singleton(holder) => Ok(holder),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Singleton { name: ACTIVE_PROCESS.to_owned() }).await
     }
 }

@@ -13,7 +13,7 @@ use partition::joining::joins;
 use partition::messages::{Outcome, Request, Unavailable};
 use peers::route::Answered;
 
-use super::hub::{Hub, mismatch};
+use super::hub::Hub;
 use super::request_counts::Counted;
 
 /// A worker's result that may be sent in a batch: it is cheap to apply and has no payload to upload.
@@ -72,10 +72,7 @@ impl Hub {
             Err(why) => vec![Err(why); tokens.len()],
         };
         let replies = outcomes.into_iter().zip(observed).map(|(outcome, observed)| {
-            let reply = outcome.and_then(|outcome| match outcome {
-                Outcome::Partition(reply) => Ok(reply),
-                Outcome::Catalog(_) => Err(mismatch()),
-            });
+            let reply = outcome.and_then(Outcome::into_partition);
             answering.finish_next(observed, &reply);
             reply
         });

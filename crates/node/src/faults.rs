@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use engine::catalog::drills::{DRILLS_SINCE, Drills};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
 use super::Node;
-use super::hub::mismatch;
 
 /// One node's part in a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,9 +71,6 @@ impl Node {
         if !self.has_edition(DRILLS_SINCE).await? {
             return Ok(Drills::default());
         }
-        match self.ask_catalog(Query::Drills(report_of.unwrap_or(0))).await? {
-            QueryResult::Drills(drills) => Ok(drills),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Drills(report_of.unwrap_or(0))).await
     }
 }

@@ -2,19 +2,17 @@
 
 use engine::id::PartitionId;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use runtime::webhook::envelope::Origin;
 use tokio::sync::watch;
 
-use super::hub::{Hub, mismatch};
+use super::hub::Hub;
 
 impl Hub {
     /// The position and subscriptions of a partition's feed.
     pub async fn feed(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
-        match self.question(partition, Query::Feed).await? {
-            QueryResult::Feed(standing) => Ok(standing),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Feed).await
     }
 
     /// Events of a partition beyond number `after`.
@@ -24,10 +22,7 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Vec<LifecycleEvent>, Unavailable> {
-        match self.question(partition, Query::FeedEvents { after, limit }).await? {
-            QueryResult::FeedEvents(events) => Ok(events),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::FeedEvents { after, limit }).await
     }
 
     /// Dead letters of a subscription in a partition beyond number `after`.
@@ -38,10 +33,7 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Vec<DeadLetter>, Unavailable> {
-        match self.question(partition, Query::FeedLetters { subscription, after, limit }).await? {
-            QueryResult::FeedLetters(letters) => Ok(letters),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::FeedLetters { subscription, after, limit }).await
     }
 
     /// Notified when a partition's feed grows. The value changes if dead letters may need

@@ -3,7 +3,6 @@
 //! All client operations on instances pass through here. The instance id selects the partition,
 //! which replies after commit.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,16 +10,15 @@ use engine::catalog::Lease;
 use engine::id::{EntityId, HubId, InstanceId, PartitionId};
 use engine::partition::command::{Command, Parent};
 use engine::partition::effect::Reply;
-use engine::partition::view::{
-    Child, Counts, EntitiesFilter, EntitiesPage, EntityView, Finished, HistoryPage, InstanceView,
-    InstancesFilter, InstancesPage, LockedEntity,
-};
-use engine::time::Timestamp;
+use engine::partition::view::{Child, Counts, EntityView, HistoryPage, InstanceView};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use partition::dispatch::{Dispatch, Kind, OtherAppWorkers, Worker};
 use partition::executor::HubLinks;
 use partition::mailbox::Admission;
-use partition::messages::{Outcome, Query, QueryResult, Request, Unavailable};
+use partition::messages::{Query, QueryResult, Request, Unavailable};
 use partition::payloads;
+use partition::query::{self, TypedQuery};
 use partition::replica::stale_reads::StaleReads;
 use partition::watch::{Until, Watch, Watchers};
 use peers::bulk::Bulk;
@@ -265,10 +263,7 @@ impl Hub {
             )))
             .await;
         }
-        match member.route.ask(&self.admission, Request::Partition(*command), answered).await? {
-            Outcome::Partition(reply) => Ok(reply),
-            Outcome::Catalog(_) => Err(mismatch()),
-        }
+        member.route.ask(&self.admission, Request::Partition(*command), answered).await?.into_partition()
     }
 
     /// One instance, or `None`.
@@ -277,11 +272,8 @@ impl Hub {
         instance: &InstanceId,
         with_values: bool,
     ) -> Result<Option<InstanceView>, Unavailable> {
-        let question = Query::Instance { instance: instance.clone(), with_values };
-        match self.question(instance.partition(self.partitions()), question).await? {
-            QueryResult::Instance(found) => Ok(found.map(|view| *view)),
-            _ => Err(mismatch()),
-        }
+        let query = query::Instance { instance: instance.clone(), with_values };
+        Ok(self.query(instance.partition(self.partitions()), query).await?.map(|view| *view))
     }
 
     /// One entity, or `None`.
@@ -290,52 +282,8 @@ impl Hub {
         entity: &EntityId,
         with_state: bool,
     ) -> Result<Option<EntityView>, Unavailable> {
-        let question = Query::Entity { entity: entity.clone(), with_state };
-        match self.question(entity.as_instance().partition(self.partitions()), question).await? {
-            QueryResult::Entity(found) => Ok(found.map(|view| *view)),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// A page of one partition's entities, ordered by id, beyond `after`.
-    pub async fn entities(
-        &self,
-        partition: PartitionId,
-        filter: EntitiesFilter,
-        after: Option<EntityId>,
-        limit: usize,
-    ) -> Result<EntitiesPage, Unavailable> {
-        match self.question(partition, Query::Entities { filter, after, limit }).await? {
-            QueryResult::Entities(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// Locked entities of one partition, ordered by id, beyond `after`.
-    pub async fn locks(
-        &self,
-        partition: PartitionId,
-        after: Option<EntityId>,
-        limit: usize,
-    ) -> Result<Vec<LockedEntity>, Unavailable> {
-        match self.question(partition, Query::Locks { after, limit }).await? {
-            QueryResult::Locks(locks) => Ok(locks),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// A page of one partition's instances, ordered by id, beyond `after`.
-    pub async fn instances(
-        &self,
-        partition: PartitionId,
-        filter: InstancesFilter,
-        after: Option<InstanceId>,
-        limit: usize,
-    ) -> Result<InstancesPage, Unavailable> {
-        match self.question(partition, Query::Instances { filter, after, limit }).await? {
-            QueryResult::Instances(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
+        let query = query::Entity { entity: entity.clone(), with_state };
+        Ok(self.query(entity.as_instance().partition(self.partitions()), query).await?.map(|view| *view))
     }
 
     /// A page of an instance's history, skipping the first `after` events. `None` if the instance does not exist.
@@ -345,11 +293,8 @@ impl Hub {
         after: u64,
         limit: usize,
     ) -> Result<Option<HistoryPage>, Unavailable> {
-        let question = Query::History { instance: instance.clone(), after, limit };
-        match self.question(instance.partition(self.partitions()), question).await? {
-            QueryResult::History(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
+        let query = query::History { instance: instance.clone(), after, limit };
+        self.query(instance.partition(self.partitions()), query).await
     }
 
     /// A page of an instance's children, after the child of a given step. Requires cluster version 4.
@@ -359,33 +304,13 @@ impl Hub {
         after: Option<Parent>,
         limit: usize,
     ) -> Result<Vec<Child>, Unavailable> {
-        let question = Query::Children { instance: instance.clone(), after, limit };
-        match self.question(instance.partition(self.partitions()), question).await? {
-            QueryResult::Children(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// One partition's instances that ended within `span`, ordered by (time, id), beyond `after`.
-    pub async fn finished(
-        &self,
-        partition: PartitionId,
-        span: Range<Timestamp>,
-        after: Option<(Timestamp, InstanceId)>,
-        limit: usize,
-    ) -> Result<Vec<Finished>, Unavailable> {
-        match self.question(partition, Query::Finished { span, after, limit }).await? {
-            QueryResult::Finished(page) => Ok(page),
-            _ => Err(mismatch()),
-        }
+        let query = query::Children { instance: instance.clone(), after, limit };
+        self.query(instance.partition(self.partitions()), query).await
     }
 
     /// Instance counts by status in one partition.
     pub async fn counts(&self, partition: PartitionId) -> Result<Counts, Unavailable> {
-        match self.question(partition, Query::Counts).await? {
-            QueryResult::Counts(counts) => Ok(counts),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Counts).await
     }
 
     /// Waits on an instance: register, read, then `changed`.
@@ -419,20 +344,30 @@ impl Hub {
         here
     }
 
-    pub(super) async fn question(
+    /// Reads from a partition's leader, or from its local replica inside a [`StaleReads`] scope.
+    pub fn query<Q: TypedQuery>(
         &self,
         partition: PartitionId,
-        question: Query,
-    ) -> Result<QueryResult, Unavailable> {
-        let member = self.member(partition)?;
-        let downloads = self.gateway.downloads();
-        match StaleReads::now() {
-            None => downloads.ask(question, |asked| member.route.ask(&self.admission, asked, None)).await,
-            Some(looking) => {
-                let look = |asked| looking.ask((partition, || member.local()), &self.admission, asked);
-                Box::pin(downloads.ask(question, look)).await
+        query: Q,
+    ) -> impl Future<Output = Result<Q::Output, Unavailable>> + Send {
+        self.query_untyped(partition, query.into()).map(Q::output)
+    }
+
+    fn query_untyped(
+        &self,
+        partition: PartitionId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResult, Unavailable>> {
+        Box::pin(async move {
+            let (member, downloads) = (self.member(partition)?, self.gateway.downloads());
+            match StaleReads::now() {
+                None => downloads.ask(query, |query| member.route.ask(&self.admission, query, None)).await,
+                Some(scope) => {
+                    let read = |query| scope.ask((partition, || member.local()), &self.admission, query);
+                    Box::pin(downloads.ask(query, read)).await
+                }
             }
-        }
+        })
     }
 
     /// Connects a worker. It receives work items from any node until the returned stream is dropped.
@@ -459,10 +394,4 @@ impl Hub {
     pub fn admission(&self) -> &Admission {
         &self.admission
     }
-}
-
-/// A result of the wrong kind for its query is a bug in the core.
-pub(super) fn mismatch() -> Unavailable {
-    debug_assert!(false, "the result kind does not match the query");
-    Unavailable::Halted("the result kind does not match the query".to_owned())
 }

@@ -4,11 +4,11 @@
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::singletons::Singleton;
-use engine::time::Timestamp;
 use partition::ScheduleMoves;
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
-use super::hub::{Hub, mismatch};
+use super::hub::Hub;
 
 impl Hub {
     /// One schedule of a partition.
@@ -17,45 +17,13 @@ impl Hub {
         partition: PartitionId,
         name: String,
     ) -> Result<Option<ScheduleView>, Unavailable> {
-        match self.question(partition, Query::Schedule { name }).await? {
-            QueryResult::Schedule(found) => Ok(found.map(|found| *found)),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// Schedules of a partition beyond the one named, in order of their names.
-    pub async fn schedules(
-        &self,
-        partition: PartitionId,
-        after: Option<String>,
-        limit: usize,
-    ) -> Result<Vec<ScheduleView>, Unavailable> {
-        match self.question(partition, Query::Schedules { after, limit }).await? {
-            QueryResult::Schedules(found) => Ok(found),
-            _ => Err(mismatch()),
-        }
-    }
-
-    /// Schedules of a partition beyond this tick and name, in order of their next ticks.
-    pub async fn due_schedules(
-        &self,
-        partition: PartitionId,
-        after: Option<(Timestamp, String)>,
-        limit: usize,
-    ) -> Result<Vec<ScheduleView>, Unavailable> {
-        match self.question(partition, Query::DueSchedules { after, limit }).await? {
-            QueryResult::Schedules(found) => Ok(found),
-            _ => Err(mismatch()),
-        }
+        Ok(self.query(partition, query::Schedule { name }).await?.map(|found| *found))
     }
 
     /// The holder of a singleton.
     pub async fn singleton(&self, id: &InstanceId) -> Result<Option<Singleton>, Unavailable> {
-        let question = Query::Singleton { name: id.as_str().to_owned() };
-        match self.question(id.partition(self.partitions()), question).await? {
-            QueryResult::Singleton(held) => Ok(held),
-            _ => Err(mismatch()),
-        }
+        let query = query::Singleton { name: id.as_str().to_owned() };
+        self.query(id.partition(self.partitions()), query).await
     }
 
     /// Tracks schedule changes in a locally led partition.

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use engine::catalog::placement::NotPlaced;
 use engine::catalog::{self, HubView, LeasePolicy, Lock, Mode, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use partition::core::Halt;
 use partition::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use partition::executor::HubLinks;
@@ -16,6 +18,7 @@ use partition::link_gate::LinkGate;
 use partition::log_writer;
 use partition::mailbox::Admission;
 use partition::messages::{Query, QueryResult, Unavailable};
+use partition::query::{self, TypedQuery};
 use partition::replica::stale_reads::StaleReads;
 use partition::watch::Watchers;
 use peers::bulk::Bulk;
@@ -32,7 +35,7 @@ use tokio::sync::watch;
 use super::access::audited;
 use super::cluster::leases::steps::BY;
 use super::cluster::leases::unknown_writes::UnknownWrites;
-use super::hub::{Hub, mismatch};
+use super::hub::Hub;
 use super::layout::{Layout, ReplicasWanted, drained};
 use super::linked_hubs::check_owned;
 use super::opening::{CATALOG, code_of, place_of};
@@ -194,18 +197,24 @@ impl Node {
 
     /// Every hub the catalog knows, deleted ones included, by name.
     pub async fn hubs(&self) -> Result<Vec<HubView>, Unavailable> {
-        match self.ask_catalog(Query::Hubs).await? {
-            QueryResult::Hubs(hubs) => Ok(hubs),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Hubs).await
     }
 
-    pub(super) async fn ask_catalog(&self, question: Query) -> Result<QueryResult, Unavailable> {
-        if let Some(scope) = StaleReads::now().filter(|scope| scope.reads_catalog) {
-            let replica = (PartitionId(0), || self.catalog.local());
-            return Box::pin(scope.ask(replica, &self.catalog_admission, question)).await;
-        }
-        self.catalog.route.ask(&self.catalog_admission, question, None).await
+    pub(crate) fn query_catalog<Q: TypedQuery>(
+        &self,
+        query: Q,
+    ) -> impl Future<Output = Result<Q::Output, Unavailable>> + Send {
+        self.query_catalog_untyped(query.into()).map(Q::output)
+    }
+
+    fn query_catalog_untyped(&self, query: Query) -> BoxFuture<'_, Result<QueryResult, Unavailable>> {
+        Box::pin(async move {
+            if let Some(scope) = StaleReads::now().filter(|scope| scope.reads_catalog) {
+                let replica = (PartitionId(0), || self.catalog.local());
+                return Box::pin(scope.ask(replica, &self.catalog_admission, query)).await;
+            }
+            self.catalog.route.ask(&self.catalog_admission, query, None).await
+        })
     }
 
     /// The hubs that are open here, by name.
@@ -304,7 +313,7 @@ impl Node {
     async fn open_as_told(&self, reply: catalog::Reply) -> Result<Arc<Hub>, HubError> {
         let opened = match reply {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
-            _ => Err(mismatch().into()),
+            _ => Err(Unavailable::unexpected_reply().into()),
         };
         opened.inspect_err(|_| self.hubs_in_doubt.notify_one()).map_err(after_change)
     }

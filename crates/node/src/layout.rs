@@ -8,11 +8,12 @@ use engine::catalog::placement::Absent;
 use engine::catalog::{self, ClusterSettings, HubView, NodeView, PlacementView};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
-use partition::messages::{Outcome, Query, QueryResult, Request, Unavailable};
+use partition::messages::{Request, Unavailable};
+use partition::query;
 
 use super::Node;
 use super::cluster::leases::steps::BY;
-use super::hub::{Hub, mismatch};
+use super::hub::Hub;
 use super::opening::CATALOG;
 
 /// Placement queries issued concurrently, because each waits for a possibly distant quorum.
@@ -100,12 +101,8 @@ impl Node {
 
     /// The catalog's applied index and state digest. `None` if its leader is too old to report them.
     async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
-        match self.ask_catalog(Query::Meta).await? {
-            QueryResult::Meta(meta) => {
-                Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest)))
-            }
-            _ => Err(mismatch()),
-        }
+        let meta = self.query_catalog(query::Meta).await?;
+        Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest)))
     }
 
     async fn placements_of_hubs(&self, hubs: &[HubView]) -> Result<Vec<PlacementView>, Unavailable> {
@@ -199,10 +196,7 @@ impl Node {
     }
 
     async fn settings_and_nodes(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
-        match self.ask_catalog(Query::Nodes).await? {
-            QueryResult::Nodes(cluster_settings, nodes) => Ok((cluster_settings, nodes)),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Nodes).await
     }
 
     /// The desired replicas of a hub's partitions. Hub 0 is the catalog.
@@ -215,10 +209,7 @@ impl Node {
         hub: HubId,
         name: Option<String>,
     ) -> Result<Vec<PlacementView>, Unavailable> {
-        match self.ask_catalog(Query::Placements { hub, name }).await? {
-            QueryResult::Placements(placements) => Ok(placements),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Placements { hub, name }).await
     }
 
     /// Proposes a catalog command. All catalog commands go through here.
@@ -236,10 +227,7 @@ impl Node {
         let request = Request::Catalog(self.numbered(command));
         let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
         self.catalog_commands.send_replace(());
-        match outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())? {
-            Outcome::Catalog(reply) => Ok(*reply),
-            Outcome::Partition(_) => Err(mismatch()),
-        }
+        outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())?.into_catalog()
     }
 
     /// Assigns a request id to a caller's command, so that it can be retried on the next leader.

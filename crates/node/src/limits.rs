@@ -7,7 +7,8 @@ use engine::catalog::{self, HubView, IdReuse, SetLimits};
 use engine::id::InstanceId;
 use engine::partition::command::Command;
 use partition::dispatch::{SizeCheck, WorkerCoverage};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use prost::Message as _;
 use runtime::config::IdReusePolicy;
 
@@ -49,10 +50,10 @@ impl Hub {
         addition: Addition,
     ) -> Result<(), Unavailable> {
         let size = Some(SizeCheck { target: target.as_str().to_owned(), ..SizeCheck::default() });
-        let query = Query::Fitness(WorkerCoverage { size, ..WorkerCoverage::default() });
+        let query = query::Fitness(WorkerCoverage { size, ..WorkerCoverage::default() });
         let answer =
-            tokio::time::timeout(CHECK_WITHIN, self.question(target.partition(self.partitions()), query));
-        let Ok(Ok(QueryResult::Fitness(WorkerCoverage { size: Some(check), .. }))) = answer.await else {
+            tokio::time::timeout(CHECK_WITHIN, self.query(target.partition(self.partitions()), query));
+        let Ok(Ok(WorkerCoverage { size: Some(check), .. })) = answer.await else {
             return Ok(());
         };
         let Some(stored) = check.stored.filter(|_| check.limit > 0) else { return Ok(()) };

@@ -4,6 +4,7 @@ use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::Section;
 use engine::partition::view::LockedEntity;
 use partition::messages::Unavailable;
+use partition::query;
 
 use super::Hub;
 
@@ -30,14 +31,14 @@ impl Hub {
         late: impl Future<Output = ()>,
     ) -> Result<Vec<LockedEntity>, Unavailable> {
         let mut late = std::pin::pin!(late);
-        let mut locks = self.locks(partition, None, LOCKS_AT_ONCE).await?;
+        let mut locks = self.query(partition, query::Locks { after: None, limit: LOCKS_AT_ONCE }).await?;
         let mut read = locks.len();
         while read >= LOCKS_AT_ONCE {
             let after = locks.last().map(|last| last.entity.clone());
             let page = tokio::select! {
                 biased;
                 () = &mut late => break,
-                page = self.locks(partition, after, LOCKS_AT_ONCE) => page?,
+                page = self.query(partition, query::Locks { after, limit: LOCKS_AT_ONCE }) => page?,
             };
             read = page.len();
             locks.extend(page);

@@ -11,10 +11,10 @@ use engine::partition::relations::Fact;
 use futures_util::future::{join_all, try_join_all};
 use partition::core::Partition;
 use partition::maintenance::{MaintenanceStatus, Signals};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use tokio::sync::watch;
 
-use super::hub::mismatch;
 use super::{Hub, HubError, Node};
 
 impl Hub {
@@ -28,10 +28,7 @@ impl Hub {
         if self.gateway.agreed().edition() < BACKUP_SINCE {
             return Ok(MaintenanceStatus::default());
         }
-        match self.question(partition, Query::Maintenance).await? {
-            QueryResult::Maintenance(status) => Ok(*status),
-            _ => Err(mismatch()),
-        }
+        Ok(*self.query(partition, query::Maintenance).await?)
     }
 
     /// [`Self::maintenance`] of every partition, in order.
@@ -41,10 +38,7 @@ impl Hub {
 
     /// The cursors of a partition's message channels.
     pub async fn cursors(&self, partition: PartitionId) -> Result<Vec<Cursors>, Unavailable> {
-        match self.question(partition, Query::Cursors).await? {
-            QueryResult::Cursors(cursors) => Ok(cursors),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Cursors).await
     }
 
     /// A page of a partition's parked messages; empty at the end.
@@ -53,20 +47,14 @@ impl Hub {
         partition: PartitionId,
         after: ParkedId,
     ) -> Result<Vec<ParkedMessage>, Unavailable> {
-        match self.question(partition, Query::Parked(after)).await? {
-            QueryResult::Parked(messages) => Ok(messages),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Parked(after)).await
     }
 
     /// A partition's sides of its parent, child, lock and call relations, read page by page.
     pub async fn relation_facts(&self, partition: PartitionId) -> Result<Vec<Fact>, Unavailable> {
         let (mut facts, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
         while let Some(cursor) = next {
-            let QueryResult::Relations(page) = self.question(partition, Query::Relations(cursor)).await?
-            else {
-                return Err(mismatch());
-            };
+            let page = self.query(partition, query::Relations(cursor)).await?;
             facts.extend(page.facts);
             next = page.next;
         }
@@ -102,10 +90,7 @@ impl Node {
         if !self.has_edition(BACKUP_SINCE).await? {
             return Ok(Backups::default());
         }
-        match self.ask_catalog(Query::Backups).await? {
-            QueryResult::Backups(backups) => Ok(*backups),
-            _ => Err(mismatch()),
-        }
+        Ok(*self.query_catalog(query::Backups).await?)
     }
 
     /// Running recoveries and the receipts of recent ones, oldest first.
@@ -113,10 +98,7 @@ impl Node {
         if !self.has_edition(RECOVERY_SINCE).await? {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Query::Recoveries).await? {
-            QueryResult::Recoveries(jobs) => Ok(jobs),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Recoveries).await
     }
 
     /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use engine::id::InstanceId;
 use engine::partition::purges::{PurgeRecord, RECORDED_SINCE};
 use engine::time::Timestamp;
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
 use super::Hub;
-use super::hub::mismatch;
 
 impl Hub {
     /// Up to `limit` purge records, newest first, optionally of one instance or entity.
@@ -21,10 +21,8 @@ impl Hub {
             if id.is_some_and(|id| id.partition(self.partitions()) != partition) {
                 continue;
             }
-            let query = Query::Purges { id: id.map(|id| id.as_str().to_owned()), limit: limit.into() };
-            let QueryResult::Purges(found) = self.question(partition, query).await? else {
-                return Err(mismatch());
-            };
+            let query = query::Purges { id: id.map(|id| id.as_str().to_owned()), limit: limit.into() };
+            let found = self.query(partition, query).await?;
             records.extend(found);
             records.sort_by_key(|record| Reverse(Timestamp::from(record.at)));
             records.truncate(limit.into());

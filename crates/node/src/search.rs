@@ -3,11 +3,11 @@
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::search::{Matches, SEARCH_SINCE, Search};
 use engine::partition::view::{InstanceView, InstancesPage};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use peers::bulk;
 
 use super::Hub;
-use super::hub::mismatch;
 
 /// Instances fetched per query when this node has to filter them.
 const CANDIDATES: usize = 256;
@@ -33,13 +33,7 @@ impl Hub {
             page.instances.truncate(limit.unwrap_or(0));
             return Ok(Matches { count, page });
         }
-        match self
-            .question(partition, Query::Search { search: Box::new(search.clone()), after, limit })
-            .await?
-        {
-            QueryResult::Search(matches) => Ok(matches),
-            _ => Err(mismatch()),
-        }
+        self.query(partition, query::Search { search: Box::new(search.clone()), after, limit }).await
     }
 
     /// Gets the same matches from the queries that an older leader understands.
@@ -51,7 +45,9 @@ impl Hub {
     ) -> Result<InstancesPage, Unavailable> {
         let needs_status = search.attributes.custom_status.is_some();
         let candidates = if needs_status { CANDIDATES_WITH_STATUS } else { CANDIDATES };
-        let mut page = self.instances(partition, search.superset(), after, candidates).await?;
+        let mut page = self
+            .query(partition, query::Instances { filter: search.superset(), after, limit: candidates })
+            .await?;
         page.instances.retain(|view| search.matches_row(view));
         if needs_status {
             let check = |view: InstanceView| async move {

@@ -2,11 +2,11 @@
 
 use engine::catalog::NodeView;
 use engine::catalog::services::{SERVICES_SINCE, Service};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
 use super::Node;
 use super::cluster::leases::alone;
-use super::hub::mismatch;
 
 impl Node {
     /// All services by name, including deleted ones.
@@ -14,10 +14,7 @@ impl Node {
         if !self.has_edition(SERVICES_SINCE).await? {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Query::Services).await? {
-            QueryResult::Services(services) => Ok(services),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Services).await
     }
 
     /// The cluster's nodes as last read. A single server is not registered, and appears as `local`.

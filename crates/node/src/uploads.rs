@@ -17,7 +17,6 @@ use peers::route::Answered;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Member;
-use super::hub::mismatch;
 
 /// Maximum concurrent uploads per partition.
 const AT_ONCE: usize = 4;
@@ -101,7 +100,12 @@ impl Uploads {
             }
             // No need to wait for the last part: a command with missing payloads is refused.
             last.into_iter().for_each(|part| member.route.tell(request(part.into())));
-            match reply(member.route.ask(admission, request(command.clone()), answered).await)? {
+            match member
+                .route
+                .ask(admission, request(command.clone()), answered)
+                .await
+                .and_then(Outcome::into_partition)?
+            {
                 Reply::Refused(Refusal::PayloadMissing) => {}
                 reply => return Ok(reply),
             }
@@ -114,16 +118,9 @@ fn request(command: Command) -> Request {
     Request::Partition(command)
 }
 
-fn reply(outcome: Result<Outcome, Unavailable>) -> Result<Reply, Unavailable> {
-    match outcome? {
-        Outcome::Partition(reply) => Ok(reply),
-        Outcome::Catalog(_) => Err(mismatch()),
-    }
-}
-
 /// Uploads a part. Returns `false` if the partition has dropped the preceding parts.
 async fn store(member: &Member, admission: &Admission, part: StorePayload) -> Result<bool, Unavailable> {
-    match reply(member.route.ask(admission, request(part.into()), None).await) {
+    match member.route.ask(admission, request(part.into()), None).await.and_then(Outcome::into_partition) {
         Ok(Reply::Refused(_)) => Ok(false),
         Ok(Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. }) => Ok(true),
         // A part without its command has no visible effect.

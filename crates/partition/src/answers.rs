@@ -132,7 +132,7 @@ impl Partition {
             Query::Hubs => QueryResult::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
             Query::Nodes => {
                 let nodes = self.see(|rows| catalog::nodes(rows, None, NODES_MAX))?;
-                QueryResult::Nodes(self.see(catalog::cluster_settings)?, nodes)
+                QueryResult::Nodes((self.see(catalog::cluster_settings)?, nodes))
             }
             Query::Reports => QueryResult::Reports(self.see(catalog::health::reports)?),
             Query::Maintenance => QueryResult::Maintenance(Box::new(self.maintenance_status())),
@@ -258,7 +258,7 @@ impl Partition {
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
         let unheard =
             others().filter(|member| !self.group.has_heard(*member)).map(|member| member.0).collect();
-        QueryResult::Members(members, ReplicationProgress { lags, unheard, position: self.position() })
+        QueryResult::Members((members, ReplicationProgress { lags, unheard, position: self.position() }))
     }
 
     /// Like [`Self::meta`], but cheaper: the digest may be stale.

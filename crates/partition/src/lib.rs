@@ -1,7 +1,7 @@
 //! The partition runtime: each replica's Raft driver, state machine and rows, and the threads that
 //! run them.
 //!
-//! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs
+//! - [`core`]: one synchronous replica; [`messages`]: its inputs and outputs; [`query`]: the table of reads
 //! - `proposing`, `leader_tasks`, `answers`, `storing`, `leader`, [`owner`], `reads`, `loading`,
 //!   [`machine`]: parts of the core
 //! - [`runner`]: drives cores; [`executor`]: executes their effects
@@ -35,6 +35,7 @@ pub mod owner;
 pub mod panics;
 pub mod payloads;
 mod proposing;
+pub mod query;
 mod reads;
 pub mod registry;
 pub mod replica;

@@ -14,7 +14,7 @@ use engine::partition::effect::{Durability, Growth, Reply};
 use engine::time::Timestamp;
 use engine::{catalog, partition};
 
-pub use super::reads::queries::{Query, QueryResult, ReplicationProgress};
+pub use super::query::{Query, QueryResult, ReplicationProgress};
 use super::{core::Halt, log_writer::Demand, replica::MembersWanted};
 use crate::dispatch::Owner;
 use crate::dispatch::{Ended, Work};
@@ -161,6 +161,12 @@ pub enum Unavailable {
 }
 
 impl Unavailable {
+    /// The error for a reply of the wrong kind, which is a bug in the replica.
+    pub fn unexpected_reply() -> Self {
+        debug_assert!(false, "the reply does not match the request");
+        Self::Halted("the reply does not match the request".to_owned())
+    }
+
     /// Strips "nothing was changed" from an error text, for a step that followed earlier ones.
     pub fn cause_in(told: &str) -> &str {
         told.trim_end_matches("; nothing was changed")
@@ -174,6 +180,19 @@ pub enum Outcome {
     Partition(Reply),
     /// The catalog's reply.
     Catalog(Box<catalog::Reply>),
+}
+
+impl Outcome {
+    /// The reply to a [`Request::Partition`].
+    #[inline]
+    pub fn into_partition(self) -> Result<Reply, Unavailable> {
+        if let Self::Partition(reply) = self { Ok(reply) } else { Err(Unavailable::unexpected_reply()) }
+    }
+
+    /// The reply to a [`Request::Catalog`].
+    pub fn into_catalog(self) -> Result<catalog::Reply, Unavailable> {
+        if let Self::Catalog(reply) = self { Ok(*reply) } else { Err(Unavailable::unexpected_reply()) }
+    }
 }
 
 /// The final result of a request or query.

@@ -16,6 +16,7 @@ use partition::dispatch::{Dispatch, Token};
 use partition::executor::LeadershipListener;
 use partition::mailbox::Admission;
 use partition::messages::{Event, Outcome, Query, QueryResult, Request, Unavailable};
+use partition::query::TypedQuery;
 use runtime::observe::codes;
 use runtime::transport::frame;
 use tokio::sync::{oneshot, watch};
@@ -282,6 +283,15 @@ impl Route {
     ) -> impl Future<Output = Result<A::Told, Unavailable>> + Send {
         // It is posted in a box anyway, and boxing early keeps the waiting futures small.
         self.ask_boxed(admission, Box::new(asked), answered)
+    }
+
+    /// Like [`Self::ask`], with the query's own result type.
+    pub async fn query<Q: TypedQuery>(
+        &self,
+        admission: &Admission,
+        query: Q,
+    ) -> Result<Q::Output, Unavailable> {
+        Q::output(self.ask::<Query>(admission, query.into(), None).await)
     }
 
     async fn ask_boxed<A: Asked>(

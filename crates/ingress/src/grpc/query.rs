@@ -16,6 +16,7 @@ use node::access::audit_event;
 use node::lists::{self, Detail, Place};
 use node::queued::QueueRequest;
 use outlast_proto::durable_task as proto;
+use partition::query;
 use peers::bulk;
 use runtime::observe::codes;
 use tonic::Status;
@@ -164,7 +165,8 @@ impl Span {
         for _ in 0..SPAN_READS_MAX {
             let after = upto.clone().or_else(|| self.after.clone());
             let after = after.map(|after: ByCompletion| (after.completed, after.instance));
-            let page = hub.finished(partition, self.from..self.to, after, size).await;
+            let page =
+                hub.query(partition, query::Finished { span: self.from..self.to, after, limit: size }).await;
             let page = page.map_err(|error| status::unavailable(&error))?;
             let last = page.last().filter(|_| page.len() >= size);
             upto = last.map(|last| ByCompletion { completed: last.at, instance: last.instance.clone() });

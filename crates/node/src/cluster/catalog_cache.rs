@@ -54,7 +54,7 @@ fn hash(answers: &[Bytes]) -> Vec<u8> {
 impl CacheFile {
     pub fn of(layout: &Layout) -> Self {
         let said = [
-            QueryResult::Nodes(layout.cluster_settings, layout.nodes.clone()),
+            QueryResult::Nodes((layout.cluster_settings, layout.nodes.clone())),
             QueryResult::Hubs(layout.hubs.clone()),
             QueryResult::Placements(layout.placements.clone()),
         ];
@@ -98,7 +98,7 @@ impl CacheFile {
         let mut layout = Layout { heard_at, is_kept: true, ..Layout::default() };
         for answer in self.answers {
             match calls::read_answer(answer).ok()?.ok()? {
-                QueryResult::Nodes(cluster_settings, nodes) => {
+                QueryResult::Nodes((cluster_settings, nodes)) => {
                     (layout.cluster_settings, layout.nodes) = (cluster_settings, nodes)
                 }
                 QueryResult::Hubs(hubs) => layout.hubs = hubs,

@@ -11,7 +11,6 @@ use engine::serving::Lineages;
 use partition::messages::Unavailable;
 
 use crate::Node;
-use crate::hub::mismatch;
 use crate::layout::Layout;
 
 /// How often per lease renewal a fence or a report checks whether it can proceed.
@@ -52,7 +51,7 @@ impl Node {
         let seeds = match self.change_layout(lineages.into()).await.map_err(FenceError::Catalog)? {
             Reply::Placement(seeds) => seeds,
             Reply::Refused(why) => return Err(FenceError::Refused(why)),
-            _ => return Err(FenceError::Catalog(mismatch())),
+            _ => return Err(FenceError::Catalog(Unavailable::unexpected_reply())),
         };
         self.catalog_moved();
         let (leasing, lost) = (&self.peer_handler.leasing, lost - attested);

@@ -9,12 +9,12 @@ use engine::catalog::Command;
 use engine::catalog::health::{About, Finding, Health, Kind, Report, SOURCE_OWN};
 use engine::id::NodeId;
 use engine::time::Timestamp;
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use runtime::health::{self, Condition};
 use runtime::observe::codes::{self, Weight};
 
 use crate::Node;
-use crate::hub::mismatch;
 use crate::queued::Trouble;
 
 /// The first cluster version whose catalog stores reports.
@@ -30,10 +30,7 @@ impl Node {
         if !self.keeps_reports() {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Query::Reports).await? {
-            QueryResult::Reports(reports) => Ok(reports),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Reports).await
     }
 
     /// Nodes whose disk is full or too full for a snapshot, each with its report's expiry time.

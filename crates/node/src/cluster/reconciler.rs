@@ -15,7 +15,6 @@ use tokio::sync::RwLockReadGuard;
 use tokio::task::JoinSet;
 
 use super::leases;
-use crate::hub::mismatch;
 use crate::layout::LastAsked;
 use crate::{HubError, Node, StartError};
 
@@ -188,7 +187,7 @@ impl Node {
         match self.change_layout(catalog::Command::RegisterNode(node)).await? {
             catalog::Reply::Node(node) => Ok(Ok(node)),
             catalog::Reply::Refused(why) => Ok(Err(why)),
-            _ => Err(mismatch()),
+            _ => Err(Unavailable::unexpected_reply()),
         }
     }
 

@@ -11,13 +11,13 @@ use engine::id::NodeId;
 use engine::serving::Group;
 use futures_util::future::join_all;
 use partition::machine::Machine;
-use partition::messages::{Event, Query, QueryResult, Unavailable};
+use partition::messages::{Event, Unavailable};
+use partition::query;
 use partition::replica::MembersWanted;
 use storage::{Applied, GroupKey};
 
 use super::Broken;
 use crate::Node;
-use crate::hub::mismatch;
 use crate::opening::stays_closed;
 
 /// How long a leader may take to report its group's members.
@@ -119,9 +119,6 @@ impl Node {
     /// Queries a group's leader for its members and their replication progress.
     pub async fn members_following(&self, (hub, partition): Group) -> Result<MembersReport, Unavailable> {
         let member = self.member_of(hub, partition)?;
-        match member.route.ask(&self.catalog_admission, Query::Members, None).await? {
-            QueryResult::Members(members, progress) => Ok((members, progress)),
-            _ => Err(mismatch()),
-        }
+        member.route.query(&self.catalog_admission, query::Members).await
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use api::UpgradeStatus;
 use engine::catalog::upgrade::{HOLD_VERB as HOLD, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{AuditEventView, EDITION, Outcome};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
 use crate::access::audit_event;
-use crate::hub::mismatch;
 use crate::{HubError, Node};
 
 /// An audit verb. It is stored and read by later releases, so it never changes.
@@ -39,10 +39,7 @@ impl Node {
         if !self.has_edition(UPGRADES_SINCE).await? {
             return Ok(Vec::new());
         }
-        match self.ask_catalog(Query::Upgrades).await? {
-            QueryResult::Upgrades(upgrades) => Ok(upgrades),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Upgrades).await
     }
 
     /// Who holds the cluster version, if anyone does, and the last audit event that was checked.

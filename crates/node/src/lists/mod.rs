@@ -12,6 +12,7 @@ use engine::partition::feed::DeadLetter;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::view::{EntitiesFilter, EntityView, InstanceView, InstancesFilter, LockedEntity};
 use partition::messages::Unavailable;
+use partition::query;
 use prost::Message as _;
 
 use self::page::Part;
@@ -66,7 +67,7 @@ pub async fn instances(
 ) -> Result<Page<InstanceView>, Unavailable> {
     let Instances { partitions, ref filter, detail } = wanted;
     let listed = Page::read(partitions, from, size, |Place { partition, after }, limit| async move {
-        let page = hub.instances(partition, filter.clone(), after, limit).await?;
+        let page = hub.query(partition, query::Instances { filter: filter.clone(), after, limit }).await?;
         Ok(Part { items: page.instances, next: page.next })
     });
     let in_detail = |view: InstanceView| async move {
@@ -89,7 +90,7 @@ pub async fn entities(
 ) -> Result<Page<EntityView>, Unavailable> {
     let listed =
         Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
-            let page = hub.entities(partition, filter.clone(), after, limit).await?;
+            let page = hub.query(partition, query::Entities { filter: filter.clone(), after, limit }).await?;
             Ok(Part { items: page.entities, next: page.next })
         });
     let with_state =
@@ -103,7 +104,7 @@ pub async fn entities(
 /// Up to `size` locked entities from a cursor.
 pub async fn locks(hub: &Hub, from: Place<EntityId>, size: usize) -> Result<Page<LockedEntity>, Unavailable> {
     let read = Page::read(hub.partition_ids(), from, size, |Place { partition, after }, limit| async move {
-        Ok(Part::up_to(limit, hub.locks(partition, after, limit).await?))
+        Ok(Part::up_to(limit, hub.query(partition, query::Locks { after, limit }).await?))
     });
     hub.bulk().run(read).await?
 }
@@ -117,7 +118,7 @@ pub async fn schedules(
     let read =
         Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
             let limit = limit.min(SCHEDULES_AT_ONCE);
-            Ok(Part::up_to(limit, hub.schedules(partition, after, limit).await?))
+            Ok(Part::up_to(limit, hub.query(partition, query::Schedules { after, limit }).await?))
         });
     hub.bulk().run(read).await?
 }

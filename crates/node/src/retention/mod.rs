@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use partition::PURGE_FILTER_SINCE;
 use partition::clock::timestamp;
 use partition::messages::Unavailable;
+use partition::query;
 use prost::Message as _;
 use runtime::observe::codes;
 
@@ -102,7 +103,10 @@ impl Purger {
         let mut after = None;
         loop {
             let pause = tokio::time::sleep(PAUSE);
-            let page = self.hub.finished(self.partition, Timestamp::ZERO..due, after, PAGE).await?;
+            let page = self
+                .hub
+                .query(self.partition, query::Finished { span: Timestamp::ZERO..due, after, limit: PAGE })
+                .await?;
             let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
             let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
             if page.len() < PAGE || goes_on.contains(&false) {

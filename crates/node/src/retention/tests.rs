@@ -4,7 +4,7 @@ use engine::event::{Action, ActionKind, CompleteOrchestration, CreateSubOrchestr
 use engine::partition::command::{CompleteOrchestrationTurn, Rewind, Terminate, TokenEpoch};
 use engine::partition::view::InstanceView;
 use outlast_proto::durable_task::OrchestrationStatus;
-use partition::messages::{Query, QueryResult};
+use partition::query;
 use platform::fault::{SimDisk, SimEntropy};
 use runtime::config::{Loader, Profile};
 use runtime::observe::metrics::Metrics;
@@ -48,8 +48,7 @@ async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
     until(async || is_there(hub, id).await).await;
     let view = hub.instance(&instance(id), false).await.expect("an answer").expect("it is there");
     let route = hub.route(PartitionId(0)).expect("a partition");
-    let meta = route.ask(hub.admission(), Query::Meta, None).await;
-    let Ok(QueryResult::Meta(meta)) = meta else { panic!("{meta:?}") };
+    let meta = route.query(hub.admission(), query::Meta).await.unwrap();
     let command = Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: id.to_owned(),
         execution: view.execution,

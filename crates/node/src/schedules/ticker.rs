@@ -10,6 +10,7 @@ use std::sync::Arc;
 use engine::id::PartitionId;
 use engine::time::Timestamp;
 use partition::messages::Unavailable;
+use partition::query;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::tick::{AGAIN, Ticks};
@@ -96,7 +97,11 @@ impl<'a> Ticker<'a> {
     async fn look(&mut self) -> Result<(), Unavailable> {
         let (now, mut limit) = (self.ticks.now(), PAGE_MIN);
         while self.look_at.is_some_and(|at| at <= now) {
-            let page = self.ticks.hub.due_schedules(self.partition, self.passed.clone(), limit).await?;
+            let page = self
+                .ticks
+                .hub
+                .query(self.partition, query::DueSchedules { after: self.passed.clone(), limit })
+                .await?;
             self.look_at.take_if(|_| page.len() < limit);
             for (tick, name) in page.into_iter().filter_map(|view| Some((view.next?, view.name))) {
                 if tick > now {

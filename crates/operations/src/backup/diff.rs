@@ -17,6 +17,7 @@ use engine::partition::view::{
 use engine::time::Timestamp;
 use futures_util::{Stream, TryStreamExt, future, stream};
 use node::Hub;
+use partition::query;
 
 use super::{BackupError, BackupService, RestorePoint, Scratch, Selector, report};
 
@@ -131,7 +132,9 @@ impl Table<'_> {
                 let page = match self {
                     Self::Absent => return Ok((Vec::new(), None)),
                     Self::Live(hub, id) => {
-                        hub.bulk().run(hub.instances(*id, all, after, PAGE_ROWS)).await??
+                        hub.bulk()
+                            .run(hub.query(*id, query::Instances { filter: all, after, limit: PAGE_ROWS }))
+                            .await??
                     }
                     Self::Staged(table) => {
                         table.view(|rows| view::instances(rows, &all, after.as_ref(), PAGE_ROWS))?
@@ -146,7 +149,11 @@ impl Table<'_> {
                 let all = EntitiesFilter { kind: EntitiesKind::All, ..EntitiesFilter::default() };
                 let page = match self {
                     Self::Absent => return Ok((Vec::new(), None)),
-                    Self::Live(hub, id) => hub.bulk().run(hub.entities(*id, all, after, PAGE_ROWS)).await??,
+                    Self::Live(hub, id) => {
+                        hub.bulk()
+                            .run(hub.query(*id, query::Entities { filter: all, after, limit: PAGE_ROWS }))
+                            .await??
+                    }
                     Self::Staged(table) => {
                         table.view(|rows| view::entities(rows, &all, after.as_ref(), PAGE_ROWS))?
                     }

@@ -6,7 +6,6 @@
 //! (`replica::freshness`).
 
 pub(super) mod moves;
-pub(super) mod queries;
 mod search;
 
 use super::core::{Halt, LogSpace, Partition};

@@ -203,7 +203,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::FeedLetters(page)) => Kind::FeedLetters(list(page)),
         Ok(QueryResult::Meta(meta)) => Kind::Meta(meta.into()),
         Ok(QueryResult::Hubs(hubs)) => Kind::Hubs(list(hubs)),
-        Ok(QueryResult::Nodes(cluster_settings, nodes)) => {
+        Ok(QueryResult::Nodes((cluster_settings, nodes))) => {
             Kind::Nodes(WireNodes { items: list(nodes).items, cluster_settings: *cluster_settings })
         }
         Ok(QueryResult::Placements(placements)) => Kind::Placements(list(placements)),
@@ -212,7 +212,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
         Ok(QueryResult::Collections(result)) => Kind::Collections(result.clone()),
         Ok(QueryResult::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
-        Ok(QueryResult::Members(members, _)) => Kind::Members(members.encode()),
+        Ok(QueryResult::Members((members, _))) => Kind::Members(members.encode()),
         Ok(QueryResult::Credentials(credentials)) => Kind::Credentials(list(credentials)),
         Ok(QueryResult::Reports(reports)) => Kind::Reports(List { items: reports.clone() }),
         Ok(QueryResult::Maintenance(status)) => Kind::Maintenance(status.clone()),
@@ -229,7 +229,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::AuditEvents(page)) => Kind::AuditEvents(page.into()),
     };
     let ReplicationProgress { lags, unheard, position: storage::Applied { index, term, meta } } =
-        if let Ok(QueryResult::Members(_, following)) = answer {
+        if let Ok(QueryResult::Members((_, following))) = answer {
             following.clone()
         } else {
             ReplicationProgress::default()
@@ -266,10 +266,10 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::FeedLetters(page) => QueryResult::FeedLetters(all(page.items, WireDeadLetter::read)?),
         Kind::Meta(meta) => QueryResult::Meta(Meta::from(meta)),
         Kind::Hubs(hubs) => QueryResult::Hubs(all(hubs.items, |hub| hub.read().map_err(Malformed))?),
-        Kind::Nodes(nodes) => QueryResult::Nodes(
+        Kind::Nodes(nodes) => QueryResult::Nodes((
             nodes.cluster_settings,
             all(nodes.items, |node| node.read().map_err(Malformed))?,
-        ),
+        )),
         Kind::Placements(of) => {
             QueryResult::Placements(of.items.into_iter().map(PlacementView::from).collect())
         }
@@ -300,7 +300,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
                 unheard: wire.unheard.into_iter().collect(),
                 position,
             };
-            QueryResult::Members(members.ok_or(Malformed("invalid membership"))?, following)
+            QueryResult::Members((members.ok_or(Malformed("invalid membership"))?, following))
         }
     }))
 }

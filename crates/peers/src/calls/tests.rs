@@ -316,7 +316,7 @@ fn standing() -> FeedStatus {
 fn members() -> QueryResult {
     let position = storage::Applied { index: 40, term: 2, meta: "timeline".into() };
     let following = ReplicationProgress { lags: [(3, 17)].into(), unheard: [3].into(), position };
-    QueryResult::Members(replication::Membership::of_voters([replication::ReplicaId(3)]), following)
+    QueryResult::Members((replication::Membership::of_voters([replication::ReplicaId(3)]), following))
 }
 
 fn lease_change() -> LeaseChange {
@@ -381,7 +381,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::FeedLetters(vec![letter()]),
         QueryResult::Meta(meta()),
         QueryResult::Hubs(vec![hub()]),
-        QueryResult::Nodes(CLUSTER_SETTINGS, vec![node()]),
+        QueryResult::Nodes((CLUSTER_SETTINGS, vec![node()])),
         QueryResult::Placements(vec![placement()]),
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),

@@ -157,7 +157,7 @@ impl World {
         let Some(control) = self.control(life) else { return Ok(()) };
         let (layout, missing) = &mut control.reading;
         match answer {
-            QueryResult::Nodes(cluster_settings, nodes) => {
+            QueryResult::Nodes((cluster_settings, nodes)) => {
                 (layout.cluster_settings, layout.nodes) = (cluster_settings, nodes)
             }
             QueryResult::Hubs(hubs) => layout.hubs = hubs,

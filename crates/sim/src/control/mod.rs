@@ -188,7 +188,7 @@ impl World {
             (Some(Call::Leases), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
                 self.leases_told(life, leases)
             }
-            (Some(Call::Members(query)), Settled::Answer(Ok(QueryResult::Members(members, progress)))) => {
+            (Some(Call::Members(query)), Settled::Answer(Ok(QueryResult::Members((members, progress))))) => {
                 self.members_told(life, query, Some((members, progress)))
             }
             (Some(Call::Members(query)), Settled::Answer(_)) => self.members_told(life, query, None),

@@ -17,7 +17,8 @@ use engine::partition::command::Command;
 use futures_util::future::join_all;
 use partition::clock::timestamp;
 use partition::dispatch::{Whose, WorkerCoverage};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use runtime::observe::codes;
 use tokio::task::JoinSet;
 
@@ -199,11 +200,9 @@ impl Node {
     /// The highest lease epoch that a partition of a hub has.
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;
-        let asked = (0..hub.partitions()).map(|partition| hub.question(PartitionId(partition), Query::Meta));
-        for answer in join_all(asked).await {
-            if let QueryResult::Meta(meta) = answer? {
-                highest = highest.max(meta.epoch.lease.0);
-            }
+        let asked = (0..hub.partitions()).map(|partition| hub.query(PartitionId(partition), query::Meta));
+        for meta in join_all(asked).await {
+            highest = highest.max(meta?.epoch.lease.0);
         }
         Ok(highest)
     }
@@ -213,11 +212,10 @@ impl Node {
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let counts = || WorkerCoverage { open_max: OPEN_MAX, ..WorkerCoverage::default() };
     let asked = hub.partition_ids();
-    let asked = asked.map(|partition| hub.question(partition, Query::Fitness(counts())));
+    let asked = asked.map(|partition| hub.query(partition, query::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
     for told in join_all(asked).await {
-        let Ok(QueryResult::Fitness(WorkerCoverage { open: Some(found), committed: Some(at), .. })) = told
-        else {
+        let Ok(WorkerCoverage { open: Some(found), committed: Some(at), .. }) = told else {
             return None;
         };
         open.activities += found.activities;

@@ -25,14 +25,14 @@ use engine::catalog::{Lease, NodeState, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 use partition::dispatch::Owner;
-use partition::messages::{Event, Query, QueryResult, Unavailable};
+use partition::messages::{Event, Unavailable};
+use partition::query;
 use partition::runner::handle::BatchGuard;
 
 use self::pause::Pauses;
 use self::sites::SiteView;
 use self::steps::Watch;
 use crate::Node;
-use crate::hub::mismatch;
 use crate::layout::Layout;
 
 /// Manages the leases of a single-node deployment until `stop`. It has no failover, but a hub can be handed over to
@@ -151,10 +151,7 @@ impl Node {
     /// Reads all app leases from the catalog.
     pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
         self.metrics.leases.messages.inc();
-        match self.ask_catalog(Query::Leases).await? {
-            QueryResult::Leases(leases) => Ok(leases),
-            _ => Err(mismatch()),
-        }
+        self.query_catalog(query::Leases).await
     }
 
     /// Passes each hub's owner to the local replicas, and its policy to dispatch.

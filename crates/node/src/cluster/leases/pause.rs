@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use engine::id::HubId;
-use partition::messages::Query;
+use partition::query;
 use platform::clock::Clock;
 use tokio::task::JoinSet;
 
@@ -36,7 +36,7 @@ impl Pause {
                 loop {
                     let asked = clock.monotonic();
                     // A failed read counts as waiting time too.
-                    drop(hub.question(partition, Query::Meta).await);
+                    drop(hub.query(partition, query::Meta).await);
                     let waited = u64::try_from((clock.monotonic() - asked).as_millis()).unwrap_or(u64::MAX);
                     longest.fetch_max(waited, Ordering::Relaxed);
                     tokio::time::sleep(READ_EVERY).await;

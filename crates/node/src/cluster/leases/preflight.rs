@@ -13,7 +13,8 @@ use engine::partition::view::InstancesFilter;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use partition::dispatch::{Needed, NeededKind, WorkerCoverage};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 use tokio::task::JoinSet;
 
 use crate::layout::Layout;
@@ -101,11 +102,11 @@ impl Node {
                 let fitness =
                     WorkerCoverage { site: site.clone(), app: app.to_owned(), ..WorkerCoverage::default() };
                 self.metrics.leases.messages.inc();
-                asked.push(hub.question(partition, Query::Fitness(fitness)));
+                asked.push(hub.query(partition, query::Fitness(fitness)));
             }
         }
         while let Some(answer) = asked.next().await {
-            if let Ok(QueryResult::Fitness(WorkerCoverage { site, has_workers: true, .. })) = answer {
+            if let Ok(WorkerCoverage { site, has_workers: true, .. }) = answer {
                 let is_first = sites.first() == Some(&site);
                 found.insert(site);
                 if is_first {
@@ -184,7 +185,7 @@ async fn ask(
     for _ in 0..pages_max {
         let statuses = vec![StatusName::Pending, StatusName::Running, StatusName::Suspended];
         let filter = InstancesFilter { statuses, ..InstancesFilter::default() };
-        let page = in_time(hub.instances(partition, filter, after, PAGE)).await?;
+        let page = in_time(hub.query(partition, query::Instances { filter, after, limit: PAGE })).await?;
         open.extend(page.instances.into_iter().map(|view| Needed {
             kind: NeededKind::Orchestration.into(),
             name: view.name,
@@ -196,10 +197,7 @@ async fn ask(
         }
     }
     fitness.needed = open.into_iter().collect();
-    let QueryResult::Fitness(fitness) = in_time(hub.question(partition, Query::Fitness(fitness))).await?
-    else {
-        return None;
-    };
+    let fitness = in_time(hub.query(partition, query::Fitness(fitness))).await?;
     Some((fitness, after.is_some()))
 }
 

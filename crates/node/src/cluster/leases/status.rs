@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use engine::catalog::{self, Lease, LeaseChange};
 use engine::id::{HubId, NodeId};
-use partition::messages::{Query, QueryResult, Unavailable};
+use partition::messages::Unavailable;
+use partition::query;
 
 use crate::Node;
-use crate::hub::mismatch;
 use crate::layout::{Layout, drained};
 
 /// A hub's lease and the cluster around it, as seen from one node.
@@ -41,14 +41,9 @@ impl Node {
     /// appears in the changes.
     pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
         self.metrics.leases.messages.inc();
-        let QueryResult::Leases(leases) = self.ask_catalog(Query::Lease { hub }).await? else {
-            return Err(mismatch());
-        };
+        let leases = self.query_catalog(query::Lease { hub }).await?;
         let lease = leases.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
-        match self.ask_catalog(Query::LeaseChanges { hub }).await? {
-            QueryResult::LeaseChanges(changes) => Ok((lease, changes)),
-            _ => Err(mismatch()),
-        }
+        Ok((lease, self.query_catalog(query::LeaseChanges { hub }).await?))
     }
 
     /// Proposes a lease change, and notifies the catalog leader immediately.

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use engine::catalog::{Lease, LeaseCause, MoveLease};
 use partition::dispatch::{Filter, Names, PerKind, Worker};
-use partition::messages::{Event, Query, QueryResult};
+use partition::messages::Event;
+use partition::query;
 use platform::clock::Clock as _;
 
 use super::work::{ends, tick, work};
@@ -129,8 +130,7 @@ async fn query_for_one_lease_does_not_return_the_others() {
     member.has_voters(1).await;
     let hub =
         member.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is created").id();
-    let told = member.node.ask_catalog(Query::Lease { hub }).await;
-    let Ok(QueryResult::Leases(leases)) = told else { panic!("no leases but {told:?}") };
+    let leases = member.node.query_catalog(query::Lease { hub }).await.unwrap();
     assert_eq!(leases.iter().map(|lease| lease.hub).collect::<Vec<_>>(), [hub.0]);
     member.end(&net).await;
     net.cable.unplug();
