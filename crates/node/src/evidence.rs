@@ -12,6 +12,7 @@ use engine::serving::Group;
 use futures_util::future::join_all;
 use partition::evidence;
 use partition::panics::{self, Panic};
+use peers::node_calls::{NodeCall, Service};
 use prost::Message;
 use storage::{Applied, GroupKey};
 use tokio::time::timeout;
@@ -20,7 +21,7 @@ use super::Node;
 use super::cluster::Broken;
 use super::opening::place_of;
 
-const SERVICE: u32 = 110;
+const CALL: NodeCall<Request, Report> = NodeCall::protobuf(Service::Evidence);
 /// The first cluster version that supports node calls.
 pub(super) const NODE_CALLS_SINCE: u32 = 5;
 
@@ -122,7 +123,7 @@ impl Node {
         // A node with one stalled runner must have time left to report its other replicas.
         let wait_ms = u32::try_from((within * 2 / 3).as_millis()).unwrap_or(u32::MAX);
         let request = Request { groups: groups.iter().copied().map(GroupId::of).collect(), wait_ms };
-        let (body, me) = (&Bytes::from(request.encode_to_vec()), self.gateway().me());
+        let (request, me) = (&request, self.gateway().me());
         let (connected, nodes) = (self.peer_handler.connected(), self.known.borrow().nodes.clone());
         let absent = self.absent(&nodes);
         let live = nodes.iter().map(|node| node.id).filter(|node| !absent.is_silent(*node));
@@ -131,11 +132,9 @@ impl Node {
             if self.peer_handler.is_older(node, NODE_CALLS_SINCE) {
                 return None;
             }
-            let reply =
-                timeout(within, self.gateway().call_node(node, SERVICE, body.clone())).await.ok()??;
-            Some((node, Report::decode(reply).ok()?))
+            Some((node, CALL.call(self.gateway(), node, request, within).await?))
         });
-        let (others, own) = tokio::join!(biased; join_all(calls), self.report_replicas(request));
+        let (others, own) = tokio::join!(biased; join_all(calls), self.report_replicas(request.clone()));
         let mut collected = Collected { unanswered, ..Collected::default() };
         others
             .into_iter()
@@ -147,14 +146,7 @@ impl Node {
 
     /// Answers [`Self::collect_evidence`] of other nodes. Never returns.
     pub(super) async fn serve_evidence(&self) {
-        let handle = |_, body: Bytes| async move {
-            let report = match Request::decode(body) {
-                Ok(request) => self.report_replicas(request).await,
-                Err(_) => Report { is_partial: true, ..Report::default() },
-            };
-            Bytes::from(report.encode_to_vec())
-        };
-        self.gateway().serve_calls(SERVICE, handle).await;
+        CALL.serve(self.gateway(), |request| self.report_replicas(request)).await;
     }
 
     async fn report_replicas(&self, Request { groups, wait_ms }: Request) -> Report {

@@ -14,6 +14,7 @@ use engine::id::{HubId, InstanceId, NodeId};
 use futures_util::future::join_all;
 use partition::clock::timestamp;
 use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, StandbyGaps, Whose};
+use peers::node_calls::{NodeCall, Service};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -64,7 +65,7 @@ pub struct HubDiagnosis {
 
 /// The reports of these hubs, in the same order.
 const HUBS: Survey<Vec<u32>, Vec<WorkReport>> = Survey {
-    service: 126,
+    call: NodeCall::json(Service::WorkReports),
     answer: |node, hubs| {
         let now = node.platform.clock.monotonic();
         let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub)).collect();
@@ -78,7 +79,7 @@ const HUBS: Survey<Vec<u32>, Vec<WorkReport>> = Survey {
 pub type ItemStatuses = BTreeMap<String, Vec<ItemStatus>>;
 
 const INSTANCES: Survey<(u32, Vec<String>), ItemStatuses> = Survey {
-    service: 127,
+    call: NodeCall::json(Service::ItemStatuses),
     answer: |node, (hub, ids)| {
         node.open_hub_of(HubId(*hub)).map(|hub| local_items(&hub, ids)).unwrap_or_default()
     },

@@ -21,7 +21,7 @@ pub mod hold;
 pub mod identity;
 mod limiter;
 pub mod net;
-mod node_calls;
+pub mod node_calls;
 mod pending_calls;
 mod refusal;
 mod request_ids;

@@ -2,18 +2,133 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use engine::id::NodeId;
-use futures_util::{StreamExt as _, stream};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use prost::Message;
-use runtime::transport::frame::{Kind, NodeCall, Told};
+use runtime::transport::frame::{self, Kind, Told};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::gateway::Gateway;
 
 /// Per service, this many calls run and as many wait. Further ones are rejected.
 const CALLS_MAX: usize = 256;
+
+/// Every node call, with its number in the peer protocol. Never change or reuse a number.
+///
+/// The module that serves a call binds it to its message types with a [`NodeCall`].
+#[derive(Debug, Clone, Copy)]
+pub enum Service {
+    /// A page of a sealed log, for a recovery.
+    SealedLog = 100,
+    /// What the node's replicas hold.
+    Evidence = 110,
+    /// Restarts one replica.
+    RestartReplica = 111,
+    /// The workers that are connected to the node.
+    WorkerPresence = 125,
+    /// The waiting work and the workers of hubs.
+    WorkReports = 126,
+    /// The work items of instances.
+    ItemStatuses = 127,
+    /// The state, output and restart of hosted services.
+    Hosting = 140,
+    /// The binary that the node runs.
+    Upgrade = 150,
+    /// Advances or promotes the tables of a standby hub.
+    StandbyStager = 175,
+    /// Stops queueing a hub's writes, and lists those that are queued.
+    QueuedWrites = 176,
+    /// Injects, lists and stops faults.
+    Faults = 190,
+}
+
+/// The encoding of a request or response.
+#[derive(Debug)]
+pub struct Codec<T> {
+    encode: fn(&T) -> Option<Vec<u8>>,
+    decode: fn(Bytes) -> Option<T>,
+}
+
+impl<T: Serialize + DeserializeOwned> Codec<T> {
+    /// Field names are part of the peer protocol: never rename one, and give a new one a default.
+    pub const JSON: Self =
+        Self { encode: |it| serde_json::to_vec(it).ok(), decode: |body| serde_json::from_slice(&body).ok() };
+}
+
+impl<T: Message + Default> Codec<T> {
+    pub const PROTOBUF: Self =
+        Self { encode: |it| Some(it.encode_to_vec()), decode: |body| T::decode(body).ok() };
+}
+
+impl Codec<String> {
+    pub const TEXT: Self =
+        Self { encode: |it| Some(it.clone().into()), decode: |body| String::from_utf8(body.into()).ok() };
+}
+
+/// A service that takes a `Q` and responds with an `R`. Its callers and its handler share one constant.
+#[derive(Debug)]
+pub struct NodeCall<Q, R> {
+    pub service: Service,
+    pub request: Codec<Q>,
+    pub response: Codec<R>,
+}
+
+impl<Q: Serialize + DeserializeOwned, R: Serialize + DeserializeOwned> NodeCall<Q, R> {
+    pub const fn json(service: Service) -> Self {
+        Self { service, request: Codec::JSON, response: Codec::JSON }
+    }
+}
+
+impl<Q: Message + Default, R: Message + Default> NodeCall<Q, R> {
+    pub const fn protobuf(service: Service) -> Self {
+        Self { service, request: Codec::PROTOBUF, response: Codec::PROTOBUF }
+    }
+}
+
+impl<Q: 'static, R: 'static> NodeCall<Q, R> {
+    /// Calls a node, which may be this one. `None` if the call is rejected, the session is lost, or the response is
+    /// late or unreadable. Nodes before cluster version 5 never respond.
+    pub fn call<'a>(
+        &self,
+        gateway: &'a Gateway,
+        to: NodeId,
+        request: &Q,
+        within: Duration,
+    ) -> impl Future<Output = Option<R>> + Send + use<'a, Q, R> {
+        let call = (self.request.encode)(request)
+            .map(|body| gateway.call_node(to, self.service, body.into(), within));
+        let decode = self.response.decode;
+        async move { decode(call?.await?) }
+    }
+
+    /// Handles calls concurrently, until cancelled. A call runs to its end even if its caller leaves.
+    ///
+    /// A call is rejected if its request is unreadable, or if the handler returns `None` instead of an `R`.
+    pub fn serve<'a, F>(
+        &self,
+        gateway: &'a Gateway,
+        handle: impl Fn(Q) -> F + Send + Sync + 'a,
+    ) -> BoxFuture<'a, ()>
+    where
+        F: Future<Output: Into<Option<R>>> + Send + 'a,
+    {
+        let (decode, encode) = (self.request.decode, self.response.encode);
+        let handler: Handler<'a> = Box::new(move |body| {
+            let response = decode(body).map(&handle);
+            Box::pin(async move { encode(&response?.await.into()?).map(Bytes::from) })
+        });
+        gateway.serve_calls(self.service, handler)
+    }
+}
+
+type Handler<'a> = Box<dyn Fn(Bytes) -> BoxFuture<'a, Option<Bytes>> + Send + Sync + 'a>;
 
 /// The queue of each service's handler.
 #[derive(Debug, Default)]
@@ -21,7 +136,7 @@ pub(super) struct Services(Mutex<BTreeMap<u32, mpsc::Sender<(Caller, Bytes)>>>);
 
 #[derive(Debug)]
 enum Caller {
-    Local(oneshot::Sender<Bytes>),
+    Local(oneshot::Sender<Option<Bytes>>),
     Peer { node: NodeId, call: u64 },
 }
 
@@ -40,39 +155,43 @@ impl Services {
 }
 
 impl Gateway {
-    /// Calls a service on a node, which may be this one. `None` if the call was rejected or the session is lost.
-    ///
-    /// The caller needs a timeout: nodes before edition 5 never reply.
-    pub async fn call_node(&self, to: NodeId, service: u32, body: Bytes) -> Option<Bytes> {
-        if to == self.me() {
-            let (sender, reply) = oneshot::channel();
-            // A rejection drops the sender.
-            self.services.enqueue(service, Caller::Local(sender), body);
-            return reply.await.ok();
-        }
-        let pending = self.call_with(to, |call| Kind::NodeCall(NodeCall { call, service, body }))?;
-        Reply::decode(pending.told().await?).ok()?.body
-    }
-
-    /// Handles the calls of a service concurrently, until cancelled. A call runs to its end even if its caller leaves.
-    pub async fn serve_calls<F: Future<Output = Bytes>>(
+    fn call_node(
         &self,
-        service: u32,
-        handle: impl Fn(NodeId, Bytes) -> F,
-    ) {
-        let (queue, mut calls) = mpsc::channel(CALLS_MAX);
-        self.services.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service, queue);
-        let handle = &handle;
-        let serve = |(caller, body): (Caller, Bytes)| async move {
-            match caller {
-                Caller::Local(sender) => drop(sender.send(handle(self.me(), body).await)),
-                Caller::Peer { node, call } => self.reply(node, call, Some(handle(node, body).await)),
+        to: NodeId,
+        service: Service,
+        body: Bytes,
+        within: Duration,
+    ) -> BoxFuture<'_, Option<Bytes>> {
+        let service = service as u32;
+        Box::pin(async move {
+            if to == self.me() {
+                let (sender, reply) = oneshot::channel();
+                // A rejection drops the sender.
+                self.services.enqueue(service, Caller::Local(sender), body);
+                return timeout(within, reply).await.ok()?.ok()?;
             }
-        };
-        stream::poll_fn(|context| calls.poll_recv(context)).for_each_concurrent(CALLS_MAX, serve).await;
+            let pending =
+                self.call_with(to, |call| Kind::NodeCall(frame::NodeCall { call, service, body }))?;
+            Reply::decode(timeout(within, pending.told()).await.ok()??).ok()?.body
+        })
     }
 
-    pub(super) fn accept_node_call(&self, node: NodeId, NodeCall { call, service, body }: NodeCall) {
+    fn serve_calls<'a>(&'a self, service: Service, handle: Handler<'a>) -> BoxFuture<'a, ()> {
+        let (queue, mut calls) = mpsc::channel(CALLS_MAX);
+        self.services.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service as u32, queue);
+        let serve = move |(caller, body)| {
+            handle(body).map(move |response| match caller {
+                Caller::Local(sender) => drop(sender.send(response)),
+                Caller::Peer { node, call } => self.reply(node, call, response),
+            })
+        };
+        Box::pin(
+            stream::poll_fn(move |context| calls.poll_recv(context)).for_each_concurrent(CALLS_MAX, serve),
+        )
+    }
+
+    pub(super) fn accept_node_call(&self, node: NodeId, frame: frame::NodeCall) {
+        let frame::NodeCall { call, service, body } = frame;
         if !self.services.enqueue(service, Caller::Peer { node, call }, body) {
             self.reply(node, call, None);
         }

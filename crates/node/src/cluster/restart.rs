@@ -7,13 +7,13 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use control::replicas::{ReplicaSpec, place_of, replica_to_open};
 use engine::catalog::HubView;
 use engine::id::NodeId;
 use engine::serving::Group;
 use partition::address::Address;
 use partition::replica::ReplicaHandle;
+use peers::node_calls::{Codec, NodeCall, Service};
 use prost::Message;
 use storage::{GroupKey, Tables};
 use tokio::sync::MutexGuard;
@@ -24,7 +24,8 @@ use crate::Node;
 use crate::evidence::{GroupId, NODE_CALLS_SINCE};
 use crate::hubs::to_its_end;
 
-const SERVICE: u32 = 111;
+const CALL: NodeCall<Request, String> =
+    NodeCall { service: Service::RestartReplica, request: Codec::PROTOBUF, response: Codec::TEXT };
 /// How long the caller waits. The restart continues regardless.
 const WAIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
@@ -75,14 +76,11 @@ impl Node {
         } else if self.peer_handler.is_older(on, NODE_CALLS_SINCE) {
             return refused("its node runs an older version; restart the whole node");
         } else {
-            timeout(WAIT, self.gateway().call_node(on, SERVICE, request.encode_to_vec().into()))
-                .await
-                .ok()
-                .flatten()
+            CALL.call(self.gateway(), on, &request, WAIT).await
         };
         match reply {
             Some(error) if error.is_empty() => Ok(()),
-            Some(error) => refused(&String::from_utf8_lossy(&error)),
+            Some(error) => refused(&error),
             None if dry_run => refused("its node does not respond; restart the whole node"),
             None => Err(RestartError::Unconfirmed),
         }
@@ -90,19 +88,13 @@ impl Node {
 
     /// Answers [`Self::restart_replica`] of other nodes. Never returns.
     pub(super) async fn serve_restarts(self: &Arc<Self>) {
-        let handle = |_, body: Bytes| async move {
-            match Request::decode(body) {
-                Ok(request) => self.handle_restart(request).await,
-                Err(error) => error.to_string().into(),
-            }
-        };
-        self.gateway().serve_calls(SERVICE, handle).await;
+        CALL.serve(self.gateway(), |request| self.handle_restart(request)).await;
     }
 
     /// The reply is the error text, and empty on success.
-    async fn handle_restart(self: &Arc<Self>, request: Request) -> Bytes {
+    async fn handle_restart(self: &Arc<Self>, request: Request) -> String {
         let node = Arc::clone(self);
-        to_its_end(async move { node.restart(request).await }).await.err().unwrap_or_default().into()
+        to_its_end(async move { node.restart(request).await }).await.err().unwrap_or_default()
     }
 
     async fn restart(&self, Request { group, dry_run }: Request) -> Result<(), String> {

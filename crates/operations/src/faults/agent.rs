@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use engine::id::{HubId, NodeId, PartitionId};
 use futures_util::future::join_all;
 use node::Node;
 use node::cluster::restart::ClosedReplica;
 use node::faults::{ActiveFault, FaultEffect};
+use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::hosting::{self, StopMode};
 
-const SERVICE: u32 = 190;
+const CALL: NodeCall<Call, Status> = NodeCall::json(Service::Faults);
 /// Lets the confirmation leave before the process is replaced.
 const CRASH_DELAY: Duration = Duration::from_millis(500);
 const REPLY_WAIT: Duration = Duration::from_secs(3);
@@ -47,14 +47,13 @@ pub(super) struct Status {
 /// `None` if the node does not reply.
 pub(super) async fn call(node: &Node, to: NodeId, call: Call) -> Option<Status> {
     let wait = if matches!(call, Call::Inject(..)) { INJECT_WAIT } else { REPLY_WAIT };
-    let body = Bytes::from(serde_json::to_vec(&call).ok()?);
-    serde_json::from_slice(&timeout(wait, node.gateway().call_node(to, SERVICE, body)).await.ok()??).ok()
+    CALL.call(node.gateway(), to, &call, wait).await
 }
 
 /// Answers [`call`]. Never returns.
 pub(super) async fn serve(node: &Arc<Node>, grpc: Vec<String>) {
     let agent = &Agent { node, grpc, tasks: Mutex::default() };
-    node.gateway().serve_calls(SERVICE, |_, body| agent.handle(body)).await;
+    CALL.serve(node.gateway(), |call| agent.handle(call)).await;
 }
 
 struct Agent<'a> {
@@ -66,25 +65,22 @@ struct Agent<'a> {
 type Outcome = Result<(), String>;
 
 impl Agent<'_> {
-    async fn handle(&self, body: Bytes) -> Bytes {
+    async fn handle(&self, call: Call) -> Status {
         let enabled = self.node.config().faults.enabled;
-        let error = match serde_json::from_slice::<Call>(&body) {
-            Ok(Call::Status) => None,
-            Ok(Call::Inject(..)) if !enabled => Some("it does not set faults.enabled".to_owned()),
-            Ok(Call::Inject(fault, effect)) => self
+        let error = match call {
+            Call::Status => None,
+            Call::Inject(..) if !enabled => Some("it does not set faults.enabled".to_owned()),
+            Call::Inject(fault, effect) => self
                 .spawn(*fault, effect)
                 .await
                 .map_or_else(|_| Some("it is shutting down".to_owned()), Result::err),
-            Ok(Call::Stop(id)) => {
+            Call::Stop(id) => {
                 set_active(self.node, id, None);
                 None
             }
-            Err(why) => Some(format!("it runs another version: {why}")),
         };
         let active = self.node.faults.active().values().map(|it| it.fault.clone()).collect();
-        serde_json::to_vec(&Status { enabled, grpc: self.grpc.clone(), active, error })
-            .unwrap_or_default()
-            .into()
+        Status { enabled, grpc: self.grpc.clone(), active, error }
     }
 
     /// Starts the task that lives as long as the fault. The receiver yields once the fault is in effect.

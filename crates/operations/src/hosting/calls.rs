@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{SCHEMA, ServiceInstance, ServiceLogLine, ServiceLogQuery, ServiceLogs};
-use bytes::Bytes;
 use engine::catalog::NodeView;
 use engine::catalog::services::Service;
 use engine::id::NodeId;
 use futures_util::future::join_all;
 use node::Node;
+use peers::node_calls::{self, NodeCall};
 use runtime::observe::codes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::agent::output::Page;
 use super::{Agent, ServiceError, find_host};
 
-const HOSTING_CALLS: u32 = 140;
+/// Each variant of [`Call`] has its own response type.
+const CALL: NodeCall<Call, serde_json::Value> = NodeCall::json(node_calls::Service::Hosting);
 /// Short enough for `outlast status`.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,23 +56,22 @@ pub(super) struct SurveyedHost {
 }
 
 pub(super) async fn serve(agent: &Agent) {
-    let handle = |_from: NodeId, body: Bytes| {
-        let reply = serde_json::from_slice::<Call>(&body).and_then(|call| match call {
-            Call::Report => serde_json::to_vec(&agent.report()),
-            Call::Restart { service, mode } => serde_json::to_vec(&agent.restart(&service, mode)),
+    let handle = |call| {
+        let reply = match call {
+            Call::Report => serde_json::to_value(agent.report()),
+            Call::Restart { service, mode } => serde_json::to_value(agent.restart(&service, mode)),
             Call::Logs { service, after, tail } => {
-                serde_json::to_vec(&agent.output(&service, after, tail.into()))
+                serde_json::to_value(agent.output(&service, after, tail.into()))
             }
-        });
-        std::future::ready(Bytes::from(reply.unwrap_or_default()))
+        };
+        std::future::ready(reply.ok())
     };
-    agent.node.gateway().serve_calls(HOSTING_CALLS, handle).await;
+    CALL.serve(agent.node.gateway(), handle).await;
 }
 
 async fn call<T: DeserializeOwned>(node: &Node, to: NodeId, call: Call) -> Option<T> {
     let timeout = if matches!(call, Call::Report) { REPORT_TIMEOUT } else { CALL_TIMEOUT };
-    let reply = node.gateway().call_node(to, HOSTING_CALLS, serde_json::to_vec(&call).ok()?.into());
-    serde_json::from_slice(&tokio::time::timeout(timeout, reply).await.ok()??).ok()
+    serde_json::from_value(CALL.call(node.gateway(), to, &call, timeout).await?).ok()
 }
 
 /// Asks all nodes for their reports.

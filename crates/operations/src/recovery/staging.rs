@@ -10,12 +10,12 @@ use std::time::Duration;
 use archive::Error;
 use archive::stage::recovery::{self, SealedLog};
 use archive::stage::{Meter, Source, StagedTable};
-use bytes::Bytes;
 use engine::catalog::HubView;
 use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
 use engine::id::{HubId, Lineage, LogId, NodeId, PartitionId};
 use futures_util::future::try_join_all;
 use node::Node;
+use peers::node_calls::{NodeCall, Service};
 use prost::Message;
 use storage::tables::snapshot;
 use tokio::time::timeout;
@@ -23,8 +23,7 @@ use tokio::time::timeout;
 use super::runner::blocked;
 use crate::backup::{BackupError, ObjectStores, off_runtime};
 
-/// The node call that reads a sealed log.
-const LOG_SERVICE: u32 = 100;
+const READ_LOG: NodeCall<LogRequest, SealedLog> = NodeCall::protobuf(Service::SealedLog);
 /// With one entry of the largest size after it, a page still fits in a frame.
 const LOG_PAGE_BYTES: usize = 4 << 20;
 const LOG_PAGE_WAIT: Duration = Duration::from_secs(120);
@@ -69,15 +68,12 @@ pub(super) async fn archived(
 
 /// Serves pages of this node's sealed logs. An empty page means that the entries cannot be read. Never returns.
 pub(super) async fn serve_logs(node: &Node) {
-    let handle = |_, body: Bytes| async move {
-        let Ok(LogRequest { hub, partition, lineage, first }) = LogRequest::decode(body) else {
-            return Bytes::new();
-        };
+    let handle = |LogRequest { hub, partition, lineage, first }| async move {
         let files = node.seal_files((HubId(hub), PartitionId(partition)), Lineage(lineage));
         let log = off_runtime(async move || files.log()).await;
-        log.unwrap_or_default().page(first, LOG_PAGE_BYTES).encode_to_vec().into()
+        log.unwrap_or_default().page(first, LOG_PAGE_BYTES)
     };
-    node.gateway().serve_calls(LOG_SERVICE, handle).await;
+    READ_LOG.serve(node.gateway(), handle).await;
 }
 
 /// Downloads the entries that another replica, such as a witness, adds to the selected rows.
@@ -95,10 +91,8 @@ async fn fetch_tail(
         first: tail.first,
     };
     while let Some(from) = selected.tail_node.filter(|_| request.first <= selected.last.index) {
-        let call = node.gateway().call_node(NodeId(from), LOG_SERVICE, request.encode_to_vec().into());
-        let reply = timeout(LOG_PAGE_WAIT, call).await.ok().flatten().unwrap_or_default();
-        let page = SealedLog::decode(reply).ok().filter(|page| !page.entries.is_empty());
-        let page = page.ok_or_else(|| {
+        let page = READ_LOG.call(node.gateway(), NodeId(from), &request, LOG_PAGE_WAIT).await;
+        let page = page.filter(|page| !page.entries.is_empty()).ok_or_else(|| {
             blocked(format!("node {from} did not send its sealed log of partition {partition}"))
         })?;
         request.first += page.entries.len() as u64;

@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use control::upgrade::{check_batch, restart_due};
 use engine::catalog::upgrade::Upgrade;
 use engine::id::NodeId;
 use node::Node;
+use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
 
 use super::binaries::{Binaries, Failure, Trial};
 use super::feed::Feed;
 
-const SERVICE: u32 = 150;
+const CALL: NodeCall<Question, Report> = NodeCall::json(Service::Upgrade);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Question {
@@ -39,8 +39,7 @@ pub(super) struct Report {
 }
 
 pub(super) async fn ask(node: &Node, to: NodeId, question: Question, within: Duration) -> Option<Report> {
-    let call = node.gateway().call_node(to, SERVICE, serde_json::to_vec(&question).ok()?.into());
-    serde_json::from_slice(&tokio::time::timeout(within, call).await.ok()??).ok()
+    CALL.call(node.gateway(), to, &question, within).await
 }
 
 /// Identifies one try of an upgrade. A node does not try a binary again until this changes.
@@ -59,11 +58,9 @@ struct Agent<'a> {
 pub async fn run(node: &Node, binaries: &Binaries) {
     let failure = Mutex::new(binaries.selection().ok().flatten().and_then(|it| it.failure));
     let agent = &Agent { node, binaries, is_stopping: AtomicBool::new(false), failure };
-    let respond =
-        |_: NodeId, body: Bytes| async move { Bytes::from(agent.report(&body).await.unwrap_or_default()) };
     tokio::select! {
         biased;
-        () = node.gateway().serve_calls(SERVICE, respond) => std::future::pending::<()>().await,
+        () = CALL.serve(node.gateway(), |question| agent.report(question)) => std::future::pending::<()>().await,
         () = Box::pin(agent.follow()) => {}
     }
 }
@@ -73,15 +70,14 @@ impl Agent<'_> {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn report(&self, body: &[u8]) -> Option<Vec<u8>> {
-        let Question { binary, sha256 } = serde_json::from_slice(body).ok()?;
+    async fn report(&self, Question { binary, sha256 }: Question) -> Option<Report> {
         let mut inspected = None;
         if !binary.is_empty() {
             inspected = Some(self.binaries.inspect(&binary, &sha256).await.map_err(|why| why.to_string()));
         }
         let running = self.binaries.running().await.ok()?.to_owned();
         let is_ready = self.node.is_ready() && self.node.serves() && !self.is_stopping.load(Ordering::SeqCst);
-        serde_json::to_vec(&Report { running, is_ready, failure: self.failure(), inspected }).ok()
+        Some(Report { running, is_ready, failure: self.failure(), inspected })
     }
 
     async fn follow(&self) {

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use partition::clock::timestamp;
 use partition::dispatch::Sighting;
 use partition::messages::Unavailable;
+use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
 
 use super::follow::{Finding, OwnerWatch, Poll, fail_over};
@@ -25,7 +26,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(1);
 
 /// The workers at a node, by hub id.
 const PRESENCE: Survey<(), BTreeMap<u32, Vec<Sighting>>> = Survey {
-    service: 125,
+    call: NodeCall::json(Service::WorkerPresence),
     answer: |node, ()| {
         let hubs = node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub.links.presence.sightings()));
         hubs.filter(|(_, sightings)| !sightings.is_empty()).collect()

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use archive::link::{Loss, LostRequest, Record};
 use archive::show_time;
-use bytes::Bytes;
 use engine::id::HubId;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use node::queued::WriteStatus;
+use peers::node_calls::{NodeCall, Service};
 use prost::Message;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::refused;
 use crate::backup::{BackupError, BackupService};
 
-const SERVICE: u32 = 176;
+const CALL: NodeCall<Call, Loss> = NodeCall::protobuf(Service::QueuedWrites);
 const REPLY_WAIT: Duration = Duration::from_secs(5);
 const DRAIN_POLL: Duration = Duration::from_millis(250);
 const DRAIN_POLLS: usize = 20;
@@ -39,11 +39,11 @@ pub(super) struct QueuedWrites {
 
 impl BackupService {
     pub(super) async fn serve_queue_checks(&self) {
-        self.node.gateway().serve_calls(SERVICE, |_, body| std::future::ready(self.hold_queue(body))).await;
+        CALL.serve(self.node.gateway(), |call| std::future::ready(self.hold_queue(call))).await;
     }
 
-    fn hold_queue(&self, body: Bytes) -> Bytes {
-        let (call, queued) = (Call::decode(body).unwrap_or_default(), self.node.queued());
+    fn hold_queue(&self, call: Call) -> Loss {
+        let queued = self.node.queued();
         if let Some(hub) = self.node.open_hub_of(HubId(call.hub)) {
             hub.gate().hold_queue(call.record);
         }
@@ -57,7 +57,7 @@ impl BackupService {
             name: String::new(),
         });
         let note = queued.trouble().map(|trouble| trouble.to_string()).unwrap_or_default();
-        Loss { requests: requests.collect(), note }.encode_to_vec().into()
+        Loss { requests: requests.collect(), note }
     }
 
     /// Stops queueing on every node, and lists what is queued.
@@ -67,14 +67,11 @@ impl BackupService {
         if nodes.is_empty() {
             nodes.push((gateway.me(), "local".to_owned()));
         }
-        let body = Bytes::from(Call { hub: hub.0, record }.encode_to_vec());
-        let calls: Vec<_> = nodes
-            .iter()
-            .map(|(id, _)| timeout(REPLY_WAIT, gateway.call_node(*id, SERVICE, body.clone())))
-            .collect();
+        let calls =
+            nodes.iter().map(|(id, _)| CALL.call(gateway, *id, &Call { hub: hub.0, record }, REPLY_WAIT));
         let (replies, mut found) = (join_all(calls).await, QueuedWrites::default());
         for ((_, node), reply) in nodes.into_iter().zip(replies) {
-            match reply.ok().flatten().and_then(|reply| Loss::decode(reply).ok()) {
+            match reply {
                 Some(Loss { requests, note }) if note.is_empty() => {
                     let place = |it: LostRequest| LostRequest {
                         position: format!("queued:{node}:{}", it.position),

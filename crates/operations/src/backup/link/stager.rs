@@ -11,16 +11,16 @@ use archive::Error;
 use archive::link::{LinkStore, Record, StandbyCut};
 use archive::stage::Meter;
 use archive::stage::standby::Standby;
-use bytes::Bytes;
 use engine::catalog::backup::{LinkRow, Transferred};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use futures_util::future::join_all;
+use peers::node_calls::{NodeCall, Service};
 use prost::Message;
 use tokio::time::timeout;
 
 use crate::backup::{BackupError, BackupService, off_runtime, sources};
 
-const SERVICE: u32 = 175;
+const CALL: NodeCall<Call, Report> = NodeCall::protobuf(Service::StandbyStager);
 /// A longer task continues, and a later call finds it finished.
 const TASK_WAIT: Duration = Duration::from_secs(10);
 const STATUS_WAIT: Duration = Duration::from_secs(2);
@@ -148,30 +148,22 @@ impl BackupService {
             owner: record.owner.cluster.clone(),
             task: Some(task),
         };
-        let (body, gateway) = (Bytes::from(call.encode_to_vec()), self.node.gateway());
-        let calls: Vec<_> = row
-            .nodes
-            .iter()
-            .map(|node| timeout(wait, gateway.call_node(NodeId(*node), SERVICE, body.clone())))
-            .collect();
-        let replies = join_all(calls).await;
-        let decoded = replies.into_iter().map(|reply| Report::decode(reply.ok()??).ok());
-        row.nodes.iter().zip(decoded).filter_map(|(node, report)| Some((*node, report?))).collect()
+        let calls = row.nodes.iter().map(|node| CALL.call(self.node.gateway(), NodeId(*node), &call, wait));
+        let reports = join_all(calls).await;
+        row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect()
     }
 
     pub(super) async fn serve_stagers(&self) {
-        self.node.gateway().serve_calls(SERVICE, |_, body| Box::pin(self.answer_stager_call(body))).await;
+        CALL.serve(self.node.gateway(), |call| self.answer_stager_call(call)).await;
     }
 
-    async fn answer_stager_call(&self, body: Bytes) -> Bytes {
-        let Ok(call) = Call::decode(body) else { return Bytes::new() };
+    async fn answer_stager_call(&self, call: Call) -> Report {
         let stager = Arc::clone(self.links.stagers.all().entry(call.reserved).or_default());
-        let report = match self.run_stager_task(&stager, &call).await {
+        match self.run_stager_task(&stager, &call).await {
             Ok(Some(report)) => report,
             Ok(None) => stager.last_report(&call),
             Err(error) => Report { error: error.record(), ..stager.last_report(&call) },
-        };
-        report.encode_to_vec().into()
+        }
     }
 
     /// `None` if there is nothing to run, or an earlier task is still running.
