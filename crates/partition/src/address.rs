@@ -198,7 +198,8 @@ impl Address {
         self.runner_handle.post(Delivery::Ask { slot: self.slot, request, waiting });
     }
 
-    /// Submits commands that the runner handles without a pause, so they must be few and cheap.
+    /// Submits commands that the runner handles without a pause, so they must be few, and each must satisfy
+    /// [`joins`](crate::joining::joins).
     pub fn ask_all(&self, requests: Vec<Box<Request>>, waiting: Waiting<Outcomes>) {
         self.runner_handle.post(Delivery::AskAll { slot: self.slot, requests, waiting });
     }

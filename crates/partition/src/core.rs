@@ -344,11 +344,11 @@ impl Partition {
             self.propose_joined(now, outputs)?;
         }
         match event {
-            Event::Asked { request, ticket } => {
+            Event::Asked { request, ticket, is_joinable } => {
                 request.add_to(&mut self.demand, now);
                 let rides = request.may_ride(self.tuning.activities) && self.asked != Some(Haste::Now);
                 self.asked = Some(if rides { Haste::Rides } else { Haste::Now });
-                return self.on_asked(*request, ticket, now, outputs);
+                return self.on_asked((*request, is_joinable), ticket, now, outputs);
             }
             Event::Questioned { question, ticket } => {
                 self.asked.get_or_insert(Haste::Rides);

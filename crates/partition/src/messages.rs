@@ -213,6 +213,8 @@ pub enum Event {
         request: Box<Request>,
         /// Identifies the waiting caller.
         ticket: Option<Ticket>,
+        /// The sender has already found that the command [joins](crate::joining::joins) others.
+        is_joinable: bool,
     },
     /// A read.
     Questioned {
@@ -301,7 +303,7 @@ impl Event {
 
     /// Builds [`Self::Asked`]. The request is boxed because it is twice as large as any other event.
     pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
-        Self::Asked { request: Box::new(request), ticket }
+        Self::Asked { request: Box::new(request), ticket, is_joinable: false }
     }
 }
 

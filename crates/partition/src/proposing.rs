@@ -28,7 +28,7 @@ const LOCK_WAY_SINCE: u32 = 4;
 impl Partition {
     pub(super) fn on_asked(
         &mut self,
-        mut request: Request,
+        (mut request, is_joinable): (Request, bool),
         ticket: Option<Ticket>,
         now: Timestamp,
         outputs: &mut Outputs,
@@ -39,7 +39,7 @@ impl Partition {
         if self.tuning.agreed.edition() >= LOCK_WAY_SINCE && !mutants::active("lock-request-overtakes") {
             choose_lock_way(&mut request);
         }
-        let joins = matches!(&request, Request::Partition(command) if joins(command));
+        let joins = is_joinable || matches!(&request, Request::Partition(command) if joins(command));
         if !joins {
             self.propose_joined(now, outputs)
                 .inspect_err(|halt| refuse(&[ticket], &self.why_not(halt.to_string()), outputs))?;

@@ -226,13 +226,13 @@ impl Runner {
             Delivery::Ask { slot, request, waiting } => {
                 let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
                 let ticket = Some(resident.waiters.add(Waiter::Reply(waiting)));
-                resident.hear(Event::Asked { request, ticket }, now);
+                resident.hear(Event::Asked { request, ticket, is_joinable: false }, now);
                 Some(slot)
             }
             Delivery::AskAll { slot, requests, waiting } => {
                 let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
                 for (ticket, request) in resident.waiters.add_batch(requests.len(), waiting).zip(requests) {
-                    resident.hear(Event::Asked { request, ticket: Some(ticket) }, now);
+                    resident.hear(Event::Asked { request, ticket: Some(ticket), is_joinable: true }, now);
                 }
                 Some(slot)
             }
