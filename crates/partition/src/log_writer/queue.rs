@@ -29,10 +29,20 @@ struct State {
     jobs: Vec<Job>,
     /// Has a deadline exactly if there are jobs.
     policy: CommitPolicy,
-    /// The alarm's deadline.
+    /// The alarm's deadline. Its jobs may have been committed already.
     armed: Option<Duration>,
-    /// Whether the WAL thread needs the alarm to notice new jobs.
-    is_asleep: bool,
+    thread: Thread,
+}
+
+/// The state of the WAL thread.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Thread {
+    #[default]
+    Awake,
+    /// It needs the alarm to notice new jobs.
+    Asleep,
+    /// Its current or next wait ends even if no job is due.
+    Woken,
 }
 
 impl Default for JobQueue {
@@ -68,11 +78,11 @@ impl JobQueue {
     /// Makes the WAL thread wake when the jobs are due.
     pub(super) fn schedule(&self) {
         let mut state = self.state();
-        if !state.is_asleep {
+        if state.thread != Thread::Asleep {
             return;
         }
         if self.is_due(&state) {
-            state.is_asleep = false;
+            state.thread = Thread::Awake;
             drop(state);
             self.alarm.ring();
         } else {
@@ -82,6 +92,7 @@ impl JobQueue {
 
     /// Ends the WAL thread's current or next sleep.
     pub(super) fn wake(&self) {
+        self.state().thread = Thread::Woken;
         self.alarm.ring();
     }
 
@@ -98,21 +109,22 @@ impl JobQueue {
         })
     }
 
-    /// Blocks the WAL thread until jobs may be due. Returns `false` if `timeout` passed first.
+    /// Blocks the WAL thread until jobs are due or it is woken. Returns `false` after `timeout` without an alarm.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
-        let mut state = self.state();
-        if self.is_due(&state) {
-            return true;
+        let (mut state, mut has_rung) = (self.state(), true);
+        while std::mem::take(&mut state.thread) != Thread::Woken && !self.is_due(&state) {
+            if !has_rung {
+                return false;
+            }
+            self.arm(&mut state);
+            state.thread = Thread::Asleep;
+            drop(state);
+            has_rung = self.alarm.wait(timeout);
+            state = self.state();
+            // The alarm may have been used up, and its clock is not ours: the next `arm` must set it.
+            state.armed = None;
         }
-        self.arm(&mut state);
-        state.is_asleep = true;
-        drop(state);
-        let has_rung = self.alarm.wait(timeout);
-        let mut state = self.state();
-        state.is_asleep = false;
-        // The alarm may have been used up, and its clock is not ours: force the next `arm` to set it.
-        state.armed = state.armed.map(|_| Duration::MAX);
-        has_rung
+        true
     }
 
     fn take_if(&self, is_allowed: impl FnOnce(&State) -> bool) -> Vec<Job> {
@@ -121,14 +133,17 @@ impl JobQueue {
             return Vec::new();
         }
         state.policy.commit();
-        self.arm(&mut state);
         std::mem::take(&mut state.jobs)
     }
 
+    /// Keeps an earlier alarm. Most deferred jobs are committed early, and one needless ring costs less than
+    /// setting and cancelling the timer for each of them.
     fn arm(&self, state: &mut State) {
-        let due_at = state.policy.due_at();
-        if std::mem::replace(&mut state.armed, due_at) != due_at {
-            self.alarm.ring_after(due_at.map(|at| at.saturating_sub(self.now())));
+        if let Some(due_at) = state.policy.due_at()
+            && state.armed.is_none_or(|armed| due_at < armed)
+        {
+            state.armed = Some(due_at);
+            self.alarm.ring_after(Some(due_at.saturating_sub(self.now())));
         }
     }
 
@@ -158,4 +173,57 @@ fn merge(earlier: &mut Job, later: &mut Job) -> bool {
     *vouch |= *also;
     records.append(more);
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::fault::SimClock;
+
+    use super::*;
+
+    const MILLI: Duration = Duration::from_millis(1);
+
+    /// Records its deadlines. A wait advances the clock to the latest one.
+    #[derive(Debug)]
+    struct Recorder(Arc<SimClock>, Arc<Mutex<Vec<Duration>>>);
+
+    impl Alarm for Recorder {
+        fn ring(&self) {}
+
+        fn ring_after(&self, delay: Option<Duration>) {
+            self.1.lock().unwrap().push(self.0.monotonic() + delay.unwrap());
+        }
+
+        fn wait(&self, _: Option<Duration>) -> bool {
+            let left = *self.1.lock().unwrap().last().unwrap() - self.0.monotonic();
+            self.0.advance(left);
+            !left.is_zero()
+        }
+    }
+
+    #[test]
+    fn jobs_that_commit_early_share_one_timer_and_a_later_job_keeps_its_deadline() {
+        let (clock, deadlines) = (Arc::new(SimClock::new(Duration::ZERO)), Arc::default());
+        let queue = JobQueue {
+            alarm: Box::new(Recorder(clock.clone(), Arc::clone(&deadlines))),
+            ..JobQueue::default()
+        };
+        queue.start_clock(clock.clone());
+        queue.state().thread = Thread::Asleep;
+        let push = |patience| {
+            queue.push(Job::Close { done: std::sync::mpsc::sync_channel(1).0 }, Demand::default(), patience)
+        };
+        let start = clock.monotonic();
+        for _ in 0..5 {
+            push(10 * MILLI);
+            queue.schedule();
+            clock.advance(MILLI);
+            push(Duration::ZERO);
+            assert_eq!(queue.take_due().len(), 2);
+        }
+        push(10 * MILLI);
+        assert!(queue.wait(None));
+        assert_eq!(queue.take_due().len(), 1);
+        assert_eq!(*deadlines.lock().unwrap(), [start + 10 * MILLI, start + 15 * MILLI]);
+    }
 }
