@@ -2,8 +2,7 @@
 //!
 //! A token names the last instance returned, so the server keeps no state between pages.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use engine::id::{InstanceId, PartitionId};
 use engine::time::Timestamp;
 use node::lists::Place;
@@ -40,7 +39,7 @@ pub(super) struct ByCompletion {
 pub(super) fn write(Place { partition, after }: Place<impl ToString>) -> String {
     let instance = after.map(|id| id.to_string()).unwrap_or_default();
     let stored = Stored { version: VERSION, instance, partition: Some(partition.0), ..Stored::default() };
-    BASE64_URL_SAFE_NO_PAD.encode(stored.encode_to_vec())
+    URL_SAFE_NO_PAD.encode_to_string(stored.encode_to_vec())
 }
 
 /// The inverse of [`write`]. For the first page, SDKs send an absent, empty or "0" token.
@@ -65,7 +64,7 @@ impl ByCompletion {
             nanos: self.completed.nanos(),
             ..Stored::default()
         };
-        BASE64_URL_SAFE_NO_PAD.encode(stored.encode_to_vec())
+        URL_SAFE_NO_PAD.encode_to_string(stored.encode_to_vec())
     }
 
     /// `None`: from the beginning.
@@ -81,7 +80,7 @@ impl ByCompletion {
 }
 
 fn decode(text: &str) -> Option<Stored> {
-    let stored = Stored::decode(BASE64_URL_SAFE_NO_PAD.decode(text).ok()?.as_slice()).ok()?;
+    let stored = Stored::decode(URL_SAFE_NO_PAD.decode_to_vec(text).ok()?.as_slice()).ok()?;
     (stored.version == VERSION).then_some(stored)
 }
 

@@ -2,8 +2,7 @@
 //!
 //! The checksum detects edits and damage. It does not stop an attacker, who would also have the data directories.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64_simd::STANDARD;
 use peers::Refusal;
 use prost::Message;
 use runtime::observe::codes;
@@ -17,13 +16,13 @@ pub(super) struct Binary<M>(pub M);
 
 impl<M: Message> Serialize for Binary<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&STANDARD.encode(self.0.encode_to_vec()))
+        serializer.serialize_str(&STANDARD.encode_to_string(self.0.encode_to_vec()))
     }
 }
 
 impl<'de, M: Message + Default> Deserialize<'de> for Binary<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let bytes = STANDARD.decode(String::deserialize(deserializer)?).map_err(D::Error::custom)?;
+        let bytes = STANDARD.decode_to_vec(String::deserialize(deserializer)?).map_err(D::Error::custom)?;
         M::decode(&bytes[..]).map(Self).map_err(D::Error::custom)
     }
 }

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use base64_simd::STANDARD;
 use hmac::{Hmac, Mac as _};
 use jiff::Timestamp;
 use sha2::Sha256;
@@ -46,7 +46,7 @@ impl Store {
 
     pub(crate) fn azure() -> Self {
         let mut azurite = Command::new(given("OUTLAST_NODE"));
-        azurite.env_clear().env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{}", BASE64_STANDARD.encode(KEY)));
+        azurite.env_clear().env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{}", STANDARD.encode_to_string(KEY)));
         azurite.arg(given("OUTLAST_STORES").join("npm/node_modules/.bin/azurite-blob"));
         azurite.args(["--disableTelemetry", "--inMemoryPersistence", "--skipApiVersionCheck"]);
         azurite.args(["--blobHost", "127.0.0.1", "--blobPort"]);
@@ -86,7 +86,7 @@ impl Store {
             Protocol::S3 => ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
             Protocol::Azure => ["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT_KEY"],
         };
-        [(account, ACCOUNT.to_owned()), (key, BASE64_STANDARD.encode(KEY))]
+        [(account, ACCOUNT.to_owned()), (key, STANDARD.encode_to_string(KEY))]
     }
 
     /// Sends a request for `target` within the bucket, checks its status, and returns the response.
@@ -131,9 +131,9 @@ impl Store {
                 let signed = format!(
                     "{method}\n\n\n{length}\n\n\n\n\n\n{condition}\n\n\n{headers}/{account}{resource}"
                 );
-                let key = BASE64_STANDARD.decode(key).expect("the key is base64");
+                let key = STANDARD.decode_to_vec(key).expect("the key is base64");
                 let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC accepts any key");
-                let signature = BASE64_STANDARD.encode(mac.chain_update(signed).finalize().into_bytes());
+                let signature = STANDARD.encode_to_string(mac.chain_update(signed).finalize().into_bytes());
                 format!("{}Authorization: SharedKey {account}:{signature}", headers.replace('\n', "\r\n"))
             }
         }

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use base64_simd::URL_SAFE_NO_PAD;
 use engine::id::NodeId;
 use platform::Entropy;
 use prost::Message as _;
@@ -76,13 +75,13 @@ impl JoinToken {
         };
         let mut bytes = passed.encode_to_vec();
         bytes.extend_from_slice(&check(&bytes));
-        BASE64_URL_SAFE_NO_PAD.encode(&bytes)
+        URL_SAFE_NO_PAD.encode_to_string(&bytes)
     }
 
     /// Parses the text form.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         let parsed = || {
-            let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim()).ok()?;
+            let bytes = URL_SAFE_NO_PAD.decode_to_vec(text.trim()).ok()?;
             let (body, digits) = bytes.split_at_checked(bytes.len().checked_sub(CHECK_BYTES)?)?;
             let passed = Passed::decode(body).ok().filter(|_| check(body) == digits)?;
             Some(Self {

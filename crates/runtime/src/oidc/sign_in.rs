@@ -5,8 +5,7 @@
 use std::io;
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64_simd::{STANDARD, URL_SAFE_NO_PAD};
 use http::{Request, header};
 use platform::Mode;
 use sha2::{Digest as _, Sha256};
@@ -15,7 +14,7 @@ use url::{Url, form_urlencoded};
 use super::Provider;
 
 fn challenge(verifier: &str) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
+    URL_SAFE_NO_PAD.encode_to_string(Sha256::digest(verifier))
 }
 
 impl Provider {
@@ -62,7 +61,7 @@ impl Provider {
                 self.read_secret(path).map_err(|error| format!("oidc.explorer_secret_file: {error}"))?;
             let pair = format!("{}:{}", api::percent_encode(client_id), api::percent_encode(secret.trim()));
             request =
-                request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(pair)));
+                request.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode_to_string(pair)));
         } else {
             form.push(("client_id", client_id));
         }

@@ -3,8 +3,7 @@
 //! Receivers can verify them with any library from <https://www.standardwebhooks.com>. The timestamp prevents
 //! replay.
 
-use base64::Engine as _;
-use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
+use base64_simd::{STANDARD, STANDARD_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
@@ -28,7 +27,7 @@ impl Secret {
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(PREFIX)?.trim_end_matches('=');
         let digits = digits.replace('-', "+").replace('_', "/");
-        BASE64_STANDARD_NO_PAD.decode(digits).ok().filter(|bytes| BYTES.contains(&bytes.len())).map(Self)
+        STANDARD_NO_PAD.decode_to_vec(digits).ok().filter(|bytes| BYTES.contains(&bytes.len())).map(Self)
     }
 
     /// The value of `webhook-signature`.
@@ -36,7 +35,7 @@ impl Secret {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key of any length will do");
         mac.update(format!("{id}.{seconds}.").as_bytes());
         mac.update(body.as_bytes());
-        format!("v1,{}", BASE64_STANDARD.encode(mac.finalize().into_bytes()))
+        format!("v1,{}", STANDARD.encode_to_string(mac.finalize().into_bytes()))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Tests of the completion token: golden vectors, and rejection of tokens that we did not issue.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use engine::id::LogId;
 
 use super::*;
@@ -91,9 +89,9 @@ fn a_signed_but_non_canonical_token_is_malformed() {
         let mut bytes = bytes.to_vec();
         let mac = mac(&KEY, &bytes);
         bytes.extend_from_slice(&mac);
-        Token::parse(&BASE64_URL_SAFE_NO_PAD.encode(&bytes), HUB, &KEY)
+        Token::parse(&URL_SAFE_NO_PAD.encode_to_string(&bytes), HUB, &KEY)
     };
-    let bytes = BASE64_URL_SAFE_NO_PAD.decode(turn().sign(&KEY)).expect("our own text");
+    let bytes = URL_SAFE_NO_PAD.decode_to_vec(turn().sign(&KEY)).expect("our own text");
     let (body, _) = bytes.split_last_chunk::<MAC_BYTES>().expect("a signature");
     assert_eq!(signed(body), Ok(turn()));
     assert_eq!(signed(&[body, &[0]].concat()), Err(Invalid::Malformed));
@@ -155,7 +153,7 @@ fn tokens_of_any_length_are_canonical_base64url() {
     for length in 1..=48 {
         let token = Token { execution: "x".repeat(length), ..turn() };
         let text = token.sign(&KEY);
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(&text).expect("canonical text");
+        let bytes = URL_SAFE_NO_PAD.decode_to_vec(&text).expect("canonical text");
         let (body, signature) = bytes.split_last_chunk::<MAC_BYTES>().expect("a signature");
         assert_eq!(mac(&KEY, body), *signature);
         assert_eq!(Token::parse(&text, HUB, &KEY), Ok(token));
