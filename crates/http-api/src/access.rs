@@ -86,12 +86,12 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
         ));
     }
     let expires = new.expires_at.as_deref().map(|text| {
-        let time = resolve_time("expires_at", text, app.backend.wall());
+        let time = resolve_time("expires_at", text, app.api.wall());
         time.map_err(|error| Problem::new(&codes::BODY_INVALID, error.to_string()))
     });
     // Two ids are 256 random bits.
     let token = (new.proof == AuthMethod::Token)
-        .then(|| format!("{TOKEN_PREFIX}{}{}", app.backend.fresh_id(), app.backend.fresh_id()));
+        .then(|| format!("{TOKEN_PREFIX}{}{}", app.api.fresh_id(), app.api.fresh_id()));
     let command = Command::CreateCredential(CreateCredential {
         name: new.name.clone(),
         secret_hash: token.as_deref().map(|token| token_hash(token).to_vec()).unwrap_or_default().into(),
@@ -127,15 +127,15 @@ async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<Stat
 async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
     let caller = app.caller()?;
     permit(&caller, Need::Somewhere(Action::Secure), "")?;
-    let mut credentials = app.backend.credentials().await?;
+    let mut credentials = app.node()?.credentials().await?;
     credentials.retain(|known| authorize_credential(&caller, &known.hubs).is_ok());
     Ok(credentials)
 }
 
 async fn change(app: &App, command: Command, name: &str) -> Result<(), Problem> {
-    let reply = app.backend.change_access(audited(app.caller()?.name(), command)).await?;
+    let reply = app.api.change_access(audited(app.caller()?.name(), command)).await?;
     let Reply::Refused(refusal) = reply else { return Ok(()) };
-    let count = if refusal == Refusal::Invalid { app.backend.credentials().await?.len() } else { 0 };
+    let count = if refusal == Refusal::Invalid { app.node()?.credentials().await?.len() } else { 0 };
     Err(refused(refusal, name, count))
 }
 
@@ -165,7 +165,7 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 )]
 async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let now = app.backend.wall();
+    let now = app.api.wall();
     let mut waiting = app.node()?.approvals().await?;
     waiting.retain(|row| Timestamp::from(row.expires) > now);
     Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
@@ -183,7 +183,7 @@ async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Pro
 async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let approve = audited(app.caller()?.name(), Command::Approve(Approve { number }));
-    match app.backend.change_access(approve).await? {
+    match app.api.change_access(approve).await? {
         Reply::Refused(Refusal::NotFound) => {
             let detail = format!("approval request {number} does not exist or has expired");
             Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, detail))
@@ -215,9 +215,9 @@ async fn audit(
     let read = Box::pin(async {
         let page = app.node()?.audit_events(after, limit).await?;
         // Names are optional, so a failed layout read must not hide the log.
-        Ok((page, app.backend.layout().await.unwrap_or_default()))
+        Ok((page, app.node()?.layout().await.unwrap_or_default()))
     });
-    let ((page, layout), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
+    let ((page, layout), as_of) = read_mode.read_catalog(&app, read).await?;
     let events = page.audit_events.iter().map(|view| audit::to_event(view, &layout)).collect();
     Ok(JsonBody(AuditEventList { schema: SCHEMA, events, last: audit::to_checkpoint(&page.last), as_of }))
 }

@@ -53,9 +53,7 @@ async fn start_fault(
     if request.force || request.kind.breaks_quorum() {
         app.allow(Action::Recover, Resource::Node)?;
     }
-    Ok(JsonBody(
-        Box::pin(faults::start(app.backend.backup()?.stores(), &request, app.caller()?.name())).await?,
-    ))
+    Ok(JsonBody(Box::pin(faults::start(app.backup()?.stores(), &request, app.caller()?.name())).await?))
 }
 
 /// Ends a fault before it expires.

@@ -34,7 +34,7 @@ const HEADERS: [(HeaderName, &str); 6] = [
 
 /// The middleware around all routes.
 pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) -> Response {
-    let begun = app.backend.monotonic();
+    let begun = app.api.monotonic();
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
     // With TLS, the browser itself rejects a name that is not in the certificate.
@@ -58,11 +58,11 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
-    if !app.backend.serves() {
+    if !app.api.serves() {
         // A load balancer picks another node only for a new connection.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
-    let time = app.backend.monotonic().saturating_sub(begun);
+    let time = app.api.monotonic().saturating_sub(begun);
     app.metrics.requests.http_answered(method, &route, response.status().as_u16(), time);
     response
 }

@@ -5,7 +5,6 @@
 //! handler module declares its routes once (see `route_table`).
 
 mod access;
-mod backend;
 mod backup;
 mod body_shape;
 mod cluster;
@@ -20,10 +19,11 @@ mod feed;
 mod functions;
 mod guard;
 mod id_parameter;
+mod instance_filter;
 mod leases;
 mod links;
 mod listing;
-mod node;
+mod node_api;
 mod openapi;
 pub mod permits;
 mod problem;
@@ -50,9 +50,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::node::Node;
-use ::node::access::{audit_event, audited, barred};
-use ::node::credentials::AuthError;
 use api::Instance;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -60,14 +57,17 @@ use axum::middleware::{from_fn, from_fn_with_state};
 use engine::catalog;
 use engine::id::InstanceId;
 use ingress::auth::{Authenticator, ListenerAuth};
+use node::Node;
+use node::access::{audit_event, audited, barred};
+use node::credentials::AuthError;
 use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::config;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
 
-pub use backend::{Answer, Backend, Filter, Page, StatusFilter};
 pub use entities::{EntityFilter, EntityPage};
-pub use node::{Addresses, NodeApi};
+pub use instance_filter::{Filter, Page, StatusFilter};
+pub use node_api::{Addresses, Answer, NodeApi};
 pub use openapi::document;
 pub use problem::Problem;
 pub use serve::serve;
@@ -75,7 +75,7 @@ pub use serve::serve;
 /// State shared by all handlers.
 #[derive(Clone)]
 struct App {
-    backend: Arc<dyn Backend>,
+    api: Arc<NodeApi>,
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
     /// Set on listeners that require authentication.
@@ -90,7 +90,12 @@ tokio::task_local! {
 impl App {
     /// The running node. Fails while it is starting or stopping.
     fn node(&self) -> Result<&Arc<Node>, Problem> {
-        self.backend.node()
+        self.api.node()
+    }
+
+    /// Opens an existing hub.
+    fn hub<'a>(&'a self, name: &'a str) -> Answer<'a, Arc<node::Hub>> {
+        self.api.hub(name)
     }
 
     /// Authorizes the caller. Every handler except probes and documentation must call this.
@@ -114,7 +119,7 @@ impl App {
         id: InstanceId,
         timeout: Duration,
     ) -> Result<Option<Instance>, Problem> {
-        let found = self.backend.wait(hub, id, timeout);
+        let found = self.api.wait(hub, id, timeout);
         let (Some(authenticator), Principal::Known(known)) = (&self.authenticator, self.caller()?) else {
             return found.await;
         };
@@ -143,7 +148,7 @@ impl App {
     /// Records an audit event under the caller's name.
     async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
         let noting = catalog::Command::RecordAuditEvent(audit_event(verb, on, &detail));
-        match self.backend.change_access(audited(self.caller()?.name(), noting)).await? {
+        match self.api.change_access(audited(self.caller()?.name(), noting)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
             _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not confirm the event")),
@@ -159,7 +164,7 @@ impl fmt::Debug for App {
 
 /// Builds the router of one listener.
 pub fn router(
-    backend: Arc<dyn Backend>,
+    api: Arc<NodeApi>,
     metrics: Arc<Metrics>,
     settings: &config::Http,
     auth: &ListenerAuth,
@@ -168,7 +173,7 @@ pub fn router(
         ListenerAuth::Open => None,
         ListenerAuth::Proof(authenticator) => Some(Arc::clone(authenticator)),
     };
-    let app = App { backend, metrics, http: Arc::new(settings.clone()), authenticator };
+    let app = App { api, metrics, http: Arc::new(settings.clone()), authenticator };
     let routed = Router::new()
         .merge(routes::TABLE.router.clone())
         .merge(functions::TABLE.router.clone())

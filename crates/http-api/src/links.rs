@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<LinkList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(LinkList { schema: SCHEMA, links: Box::pin(app.backend.backup()?.list_links()).await? }))
+    Ok(JsonBody(LinkList { schema: SCHEMA, links: Box::pin(app.backup()?.list_links()).await? }))
 }
 
 /// Returns a task hub's link, with the standby's lag.
@@ -51,7 +51,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<LinkList>, Problem> {
 )]
 async fn show(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLink>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    Ok(JsonBody(Box::pin(app.backend.backup()?.show_link(&hub)).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.show_link(&hub)).await?))
 }
 
 /// Makes this cluster the standby of a task hub in another cluster.
@@ -68,7 +68,7 @@ async fn create(
     Json(request): Json<CreateLinkRequest>,
 ) -> Result<JsonBody<HubLink>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let (service, archive) = (app.backend.backup()?, request.archive.as_deref());
+    let (service, archive) = (app.backup()?, request.archive.as_deref());
     Ok(JsonBody(Box::pin(service.create_link(&hub, &request.from, archive, app.caller()?.name())).await?))
 }
 
@@ -87,7 +87,7 @@ async fn remove(
     Params(query): Params<DeleteLinkQuery>,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let service = app.backend.backup()?;
+    let service = app.backup()?;
     if query.force {
         Box::pin(service.force_delete_link(&hub, app.caller()?.name())).await?;
     } else {
@@ -115,7 +115,7 @@ async fn switch_over(
     if request.ignore_unreachable {
         app.allow(Action::Recover, Resource::Hub(&hub))?;
     }
-    Ok(JsonBody(Box::pin(app.backend.backup()?.switch_over(&hub, &request, app.caller()?.name())).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.switch_over(&hub, &request, app.caller()?.name())).await?))
 }
 
 /// Returns what a failover to this cluster would lose now.
@@ -130,7 +130,7 @@ async fn plan_failover(
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<FailoverPlan>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    Ok(JsonBody(Box::pin(app.backend.backup()?.plan_failover(&hub)).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.plan_failover(&hub)).await?))
 }
 
 /// Takes a task hub over without its owner.
@@ -149,7 +149,7 @@ async fn fail_over(
     Json(request): Json<FailoverRequest>,
 ) -> Result<JsonBody<HubLink>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    Ok(JsonBody(Box::pin(app.backend.backup()?.fail_over(&hub, &request, app.caller()?.name())).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.fail_over(&hub, &request, app.caller()?.name())).await?))
 }
 
 /// Returns the receipt of a switchover or failover, with the lost requests.
@@ -165,5 +165,5 @@ async fn receipt(
     NumberPath(id): NumberPath,
 ) -> Result<JsonBody<LinkReceipt>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    Ok(JsonBody(Box::pin(app.backend.backup()?.link_receipt(&hub, id)).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.link_receipt(&hub, id)).await?))
 }

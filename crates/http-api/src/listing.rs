@@ -5,7 +5,7 @@ use engine::partition::view::{InstanceView, Waiting};
 use node::Hub;
 use node::lists::{self, Detail};
 
-use super::backend::{Filter, Page};
+use super::instance_filter::{Filter, Page};
 use super::problem::Problem;
 use super::server_errors::unavailable;
 use super::{convert, cursor};

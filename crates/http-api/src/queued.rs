@@ -40,13 +40,13 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
         let told = "Outlast-When-Unreachable must be `queue` or omitted";
         return Problem::new(&codes::PARAMETER_INVALID, told).into_response();
     }
-    let queued = match app.backend.queued() {
-        Ok(queued) => Arc::clone(queued),
+    let queued = match app.node() {
+        Ok(node) => Arc::clone(node.queued()),
         Err(problem) => return problem.into_response(),
     };
     let path = request.extensions().get::<MatchedPath>().cloned();
     let is_ours = path.is_none_or(|path| !path.as_str().starts_with(functions::BASE));
-    let wish = QueueRequest::new(queued, app.backend.fresh_id());
+    let wish = QueueRequest::new(queued, app.api.fresh_id());
     match Box::pin(wish.around(next.run(request))).await {
         Ok((response, None)) => response,
         Ok((response, Some(Receipt { number, instance }))) => {
@@ -87,7 +87,7 @@ pub(super) fn routes() -> Vec<Route> {
     responses((status = 200, body = QueuedWriteList))
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<QueuedWriteList>, Problem> {
-    let known = app.backend.queued()?.list().into_iter();
+    let known = app.node()?.queued().list().into_iter();
     let may_see = |write: &Write| app.allow(Action::Read, Resource::Hub(&write.hub_name)).is_ok();
     let queued = known.filter(|(_, write, _)| may_see(write)).map(to_api).collect();
     Ok(JsonBody(QueuedWriteList { schema: SCHEMA, queued }))
@@ -129,7 +129,7 @@ async fn decide(
     (intent, outcome): (&str, &str),
     how: fn(&Queued, u64) -> Result<bool, Trouble>,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
-    let queued = app.backend.queued()?;
+    let queued = app.node()?.queued();
     let missing =
         || Problem::new(&codes::QUEUED_NOT_FOUND, format!("this node has no pending queued write {number}"));
     let found = || queued.list().into_iter().find(|known| known.0 == number).ok_or_else(missing);
@@ -170,11 +170,11 @@ fn to_api((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
 mod tests {
     use axum::body::Body;
 
-    use super::super::tests::{Api, Fake, request};
+    use super::super::tests::{Api, request};
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn unknown_header_values_and_sends_of_unqueued_writes_are_rejected() {
-        let api = Api::new(Fake::default());
+        let api = Api::with(&[("x", api::Status::Running)]).await;
         for (wish, status) in [("queue", 200), ("drop", 400)] {
             let suspend = request("POST", "/api/v1/hubs/orders/instances/x/suspend");
             let suspend = suspend.header("outlast-when-unreachable", wish).body(Body::empty());

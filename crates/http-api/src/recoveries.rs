@@ -44,7 +44,7 @@ async fn plan(
     Json(request): Json<RecoverRequest>,
 ) -> Result<JsonBody<RecoveryPlan>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    Ok(JsonBody(Box::pin(recovery::plan(app.backend.backup()?.stores(), &request, &hub)).await?.describe()))
+    Ok(JsonBody(Box::pin(recovery::plan(app.backup()?.stores(), &request, &hub)).await?.describe()))
 }
 
 /// Starts a recovery that was planned with the same request.
@@ -63,7 +63,7 @@ async fn start(
     Json(request): Json<RecoverRequest>,
 ) -> Result<JsonBody<Recovery>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let service = app.backend.backup()?;
+    let service = app.backup()?;
     let Some(hash) = &request.plan else {
         return Err(Problem::new(
             &codes::RECOVERY_REFUSED,

@@ -32,7 +32,7 @@ async fn show(State(app): State<App>) -> Result<JsonBody<Session>, Problem> {
         Principal::Known(view) => Some(access::credential(&view)),
         Principal::Local | Principal::Node(_) => None,
     };
-    let (node, serving) = (app.node()?, app.backend.serves());
+    let (node, serving) = (app.node()?, app.api.serves());
     let cached = Arc::clone(&node.known().borrow());
     // A single node can always read its catalog.
     let current = if !node.is_one_of_several() {

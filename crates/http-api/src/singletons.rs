@@ -3,6 +3,7 @@
 use api::{NewHolder, ReleaseSingletonQuery, SCHEMA, Singleton};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use engine::id::InstanceId;
 use engine::partition::command::{Command, HoldSingleton};
 use engine::partition::singletons;
 use http::StatusCode;
@@ -55,7 +56,7 @@ async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Sin
     app.allow(Action::Read, Resource::Hub(&path.hub))?;
     parse_root_id(path.id.as_str())?;
     let name = path.id.as_str().to_owned();
-    let held = app.backend.singleton(path.hub, path.id).await?;
+    let held = holder_of(&app, &path.hub, &path.id).await?;
     let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
     held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(nobody)
 }
@@ -86,9 +87,9 @@ async fn hold(
         holder: holder.clone(),
         seconds: new.seconds,
     };
-    app.backend.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
+    app.api.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
     // Read back the holder, since a concurrent request may have won.
-    match app.backend.singleton(path.hub, path.id).await.map_err(Problem::after_change)? {
+    match holder_of(&app, &path.hub, &path.id).await.map_err(Problem::after_change)? {
         Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
         Some(held) => {
             let until = time(held.until.into());
@@ -120,7 +121,7 @@ async fn release(
         holder: checked(who.holder, &codes::PARAMETER_INVALID)?,
         seconds: 0,
     };
-    app.backend.ask(path.hub, path.id, Command::HoldSingleton(command)).await?;
+    app.api.ask(path.hub, path.id, Command::HoldSingleton(command)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -129,46 +130,49 @@ fn to_api(name: String, held: singletons::Singleton) -> Singleton {
     Singleton { schema: SCHEMA, name, holder, number, since: time(since.into()), until: time(until.into()) }
 }
 
+async fn holder_of(app: &App, hub: &str, id: &InstanceId) -> Result<Option<singletons::Singleton>, Problem> {
+    Ok(app.hub(hub).await?.singleton(id).await?)
+}
+
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
     use serde_json::{Value, json};
 
-    use super::super::tests::{Api, Fake, request};
+    use super::super::tests::Api;
 
-    /// Calls an API on which "a" holds all singletons but one.
-    async fn ask(method: &str, path: &str, body: Value) -> (u16, Value) {
-        let path = format!("/api/v1/hubs/default/singletons/{path}");
-        let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
-        let request = request(method, &path).header("content-type", "application/json").body(body);
-        let reached = Api::new(Fake::default()).send(request.expect("a request")).await;
-        let status = reached.status.as_u16();
-        (status, if status == 204 { Value::Null } else { reached.json() })
+    async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
+        api.call(method, &format!("/api/v1/hubs/orders/singletons/{path}"), body).await
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn holder_gets_the_fencing_token_and_others_get_the_holders_name() {
-        let (status, held) = ask("POST", "cron", json!({ "holder": "a", "seconds": 9 })).await;
-        assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(3)));
-        let (status, problem) = ask("POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
+        let api = Api::start().await;
+        let (status, held) = ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 600 })).await;
+        assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(1)));
+        let (status, problem) = ask(&api, "POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
         assert_eq!((status, &problem["code"]), (409, &json!("OL-2067")));
-        assert_eq!(problem["detail"], r#""a" holds "cron" until 1970-01-01T00:00:00.000000Z"#);
-        assert_eq!(ask("GET", "cron", Value::Null).await.1["holder"], "a");
-        assert_eq!(ask("GET", "free", Value::Null).await.0, 404);
-        assert_eq!(ask("DELETE", "cron?holder=a", Value::Null).await.0, 204);
+        assert_eq!(
+            problem["detail"],
+            format!(r#""a" holds "cron" until {}"#, held["until"].as_str().unwrap())
+        );
+        assert_eq!(ask(&api, "GET", "cron", Value::Null).await.1["holder"], "a");
+        assert_eq!(ask(&api, "GET", "free", Value::Null).await.0, 404);
+        assert_eq!(ask(&api, "DELETE", "cron?holder=a", Value::Null).await.0, 204);
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn integer_may_have_a_decimal_point() {
-        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
-        assert_eq!(ask("POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
+        let api = Api::start().await;
+        assert_eq!(ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
+        assert_eq!(ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn hold_requires_a_holder_name_and_a_bounded_duration() {
+        let api = Api::start().await;
         for wrong in [json!({ "holder": "", "seconds": 9 }), json!({ "holder": "a", "seconds": 0 })] {
-            assert_eq!(ask("POST", "cron", wrong).await.0, 422);
+            assert_eq!(ask(&api, "POST", "cron", wrong).await.0, 422);
         }
-        assert_eq!(ask("DELETE", "cron?holder=", Value::Null).await.0, 400);
+        assert_eq!(ask(&api, "DELETE", "cron?holder=", Value::Null).await.0, 400);
     }
 }

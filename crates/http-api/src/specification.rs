@@ -41,7 +41,7 @@ async fn apply(
     Json(new): Json<ApplyRequest>,
 ) -> Result<JsonBody<ChangePlan>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.backend.layout().await?;
+    let layout = app.node()?.layout().await?;
     let mut steps = planner::plan(&app, &layout, &new.specification).await?;
     steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
     steps.extend(super::services::plan_specification(&app, &new.specification).await?);
@@ -55,7 +55,7 @@ async fn apply(
         let by = app.caller()?.name().to_owned();
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
-        match app.backend.apply_plan(plan).await? {
+        match Box::pin(app.node()?.apply_plan(plan)).await? {
             Reply::Refused(refusal) => {
                 let detail = format!("nothing was changed: {refusal}");
                 return Err(Problem::new(barred(refusal), detail));
@@ -96,12 +96,12 @@ async fn break_lock(
     if !(1..=1_000).contains(&reason.chars().count()) {
         return Err(Problem::new(&codes::BODY_INVALID, "reason must be 1 to 1000 characters"));
     }
-    if app.backend.layout().await?.cluster_settings.lock() != Lock::Locked {
+    if app.node()?.layout().await?.cluster_settings.lock() != Lock::Locked {
         return Ok(JsonBody(LockBroken { schema: SCHEMA, changed: false }));
     }
     let by = app.caller()?.name().to_owned();
     match app
-        .backend
+        .api
         .change_access(audited(&by, Command::BreakLock(BreakLock { reason: reason.clone() })))
         .await?
     {
@@ -117,14 +117,14 @@ impl planner::PlanContext for App {
     type Error = Problem;
 
     fn now(&self) -> Timestamp {
-        self.backend.wall()
+        self.api.wall()
     }
 
     async fn lease_status(&self, hub: String) -> Result<LeaseStatus, Problem> {
-        self.backend.sight_of_lease(hub).await
+        self.api.sight_of_lease(hub).await
     }
 
     async fn new_hub(&self, new: NewHub, layout: Layout) -> Result<CreateHub, Problem> {
-        self.backend.new_hub(new, layout).await
+        self.api.new_hub(new, layout).await
     }
 }

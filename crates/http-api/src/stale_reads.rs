@@ -11,8 +11,8 @@ use operations::admin::convert::{parse_span, time};
 use partition::replica::stale_reads::{StaleRead, StaleReadError, StaleReads};
 use runtime::observe::codes;
 
-use super::backend::{Answer, Backend};
 use super::problem::Problem;
+use super::{Answer, App};
 
 const AGE_MAX: &str = "outlast-age-max";
 /// Largest age that parses.
@@ -68,23 +68,19 @@ impl<S: Send + Sync> FromRequestParts<S> for ReadMode {
 
 impl ReadMode {
     /// Runs a read and, for a local one, returns its staleness.
-    pub(super) async fn read<T>(
-        self,
-        backend: &dyn Backend,
-        read: Answer<'_, T>,
-    ) -> Result<(T, Option<AsOf>), Problem> {
+    pub(super) async fn read<T>(self, app: &App, read: Answer<'_, T>) -> Result<(T, Option<AsOf>), Problem> {
         let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
-        read_in(StaleReads::new(backend.clock(), age_max), read).await
+        read_in(StaleReads::new(app.api.clock(), age_max), read).await
     }
 
     /// Like [`Self::read`], for data that is stored in the catalog.
     pub(super) async fn read_catalog<T>(
         self,
-        backend: &dyn Backend,
+        app: &App,
         read: Answer<'_, T>,
     ) -> Result<(T, Option<AsOf>), Problem> {
         let Self::Local(age_max) = self else { return Ok((read.await?, None)) };
-        read_in(StaleReads::of_catalog(backend.clock(), age_max), read).await
+        read_in(StaleReads::of_catalog(app.api.clock(), age_max), read).await
     }
 }
 

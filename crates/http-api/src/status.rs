@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{LockSummary, NodeStatus, SCHEMA, Warning};
 use engine::catalog::{HubView, Lease, Lock};
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use operations::admin::diagnosis::findings;
 use operations::admin::locks;
 use operations::admin::warnings::{
@@ -19,9 +19,8 @@ use peers::fail_fast;
 use runtime::health;
 use runtime::observe::{codes, rfc3339};
 
-use super::backend::Backend as _;
+use super::NodeApi;
 use super::convert;
-use super::node::NodeApi;
 
 /// Timeout of each of the two sequential phases.
 pub(super) const SOON: Duration = Duration::from_millis(800);
@@ -103,7 +102,11 @@ impl NodeApi {
     }
 
     /// The node's current status.
-    pub(super) async fn now(&self) -> NodeStatus {
+    pub fn status(&self) -> BoxFuture<'_, NodeStatus> {
+        Box::pin(self.assemble_status())
+    }
+
+    async fn assemble_status(&self) -> NodeStatus {
         self.set_gauges();
         let recoveries = OptionFuture::from(self.node().ok().map(|node| findings::recovery_warnings(node)));
         let work = Box::pin(self.work_warnings());

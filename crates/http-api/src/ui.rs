@@ -18,7 +18,7 @@ use hyper_util::service::TowerToHyperService;
 use ingress::auth::ClientConnection;
 use runtime::oidc::Provider;
 
-use super::{App, Backend, guard};
+use super::{App, NodeApi, guard};
 
 pub(super) const ROUTES: [&str; 4] = ["/", "/ui", "/ui/", "/ui/{page}"];
 const FORM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,13 +26,13 @@ const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 struct InProcessHost {
     api: Router,
-    backend: Arc<dyn Backend>,
+    node: Arc<NodeApi>,
     connection: Option<Arc<ClientConnection>>,
 }
 
 /// Serves the explorer, and passes all other paths to `api`.
 pub(super) fn mount(app: App, api: Router) -> Router {
-    let host = InProcessHost { api: api.clone(), backend: Arc::clone(&app.backend), connection: None };
+    let host = InProcessHost { api: api.clone(), node: Arc::clone(&app.api), connection: None };
     let [root, without_slash, index, pages] = ROUTES;
     // Relative, so that it works behind a path prefix.
     let redirect = get(|| async { Redirect::temporary("ui/") });
@@ -78,11 +78,11 @@ impl explorer::Host for InProcessHost {
     }
 
     fn now(&self) -> Duration {
-        self.backend.clock().wall()
+        self.node.clock().wall()
     }
 
     fn fresh_id(&self) -> String {
-        self.backend.fresh_id()
+        self.node.fresh_id()
     }
 
     fn offers_single_sign_on(&self) -> bool {

@@ -211,6 +211,11 @@ impl Node {
         &self.platform
     }
 
+    /// Generates an id for an instance that is started without one.
+    pub fn new_instance_id(&self) -> String {
+        runtime::hex::time_ordered(self.platform.fresh_id(), self.platform.clock.wall())
+    }
+
     /// Routes calls to and from other nodes.
     pub fn gateway(&self) -> &Arc<Gateway> {
         &self.place.gateway

@@ -41,6 +41,13 @@ impl Platform {
             calm: || {},
         }
     }
+
+    /// 32 random hex digits, for the id of an execution, request or operation.
+    pub fn fresh_id(&self) -> String {
+        let mut bytes = [0; 16];
+        self.entropy.fill(&mut bytes);
+        runtime::hex::encode(&bytes)
+    }
 }
 
 /// Opens the WAL, after checking that it is not of a later cluster version, because opening writes to it.

@@ -70,7 +70,7 @@ async fn change(
     dry_run: bool,
 ) -> Result<BackupChange, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let (service, layout) = (app.backup()?, app.backend.layout().await?);
+    let (service, layout) = (app.backup()?, app.node()?.layout().await?);
     operations::backup::require_edition(service.node()).await?;
     if let Err(locked) = check_unlocked(&layout)
         && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default())

@@ -39,8 +39,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 impl App {
-    fn backup(&self) -> Result<&Arc<BackupService>, Problem> {
-        self.backend.backup()
+    pub(crate) fn backup(&self) -> Result<&Arc<BackupService>, Problem> {
+        self.api.backup()
     }
 }
 
@@ -67,7 +67,7 @@ fn selector(app: &App, hub: &str, source: &BackupSource) -> Result<Selector, Pro
     if !hub.is_empty() && !engine::catalog::is_hub_name(hub) {
         return Err(node::HubError::InvalidName(hub.to_owned()).into());
     }
-    let at = restore_time(source.at.as_deref(), app.backend.wall())?;
+    let at = restore_time(source.at.as_deref(), app.api.wall())?;
     Ok(Selector { hub: hub.to_owned(), from: source.from.clone(), archive: source.archive.clone(), at })
 }
 

@@ -48,7 +48,7 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
     app.allow(Action::Recover, Resource::Node)?;
     let hubs = targets(request.hubs, &selector(&app, "", &request.source)?)
         .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    if let Err(locked) = check_unlocked(&app.backend.layout().await?) {
+    if let Err(locked) = check_unlocked(&app.node()?.layout().await?) {
         let drills = app.node()?.drills(None).await?;
         if !hubs.iter().all(|(_, Target::New(name) | Target::Replace(name))| drills.is_scratch(name)) {
             return Err(locked.into());
@@ -108,7 +108,7 @@ async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestore
     let request = ClusterRequest {
         from,
         cluster,
-        at: restore_time(at.as_deref(), app.backend.wall())?,
+        at: restore_time(at.as_deref(), app.api.wall())?,
         skip,
         with_credentials,
     };

@@ -30,9 +30,9 @@ pub(super) fn start<T: Into<TaskOutput>, F: Future<Output = Result<T, Problem>> 
     app: &App,
     work: impl FnOnce(Arc<BackupService>, Arc<Meter>) -> F,
 ) -> Started {
-    let (service, id, owner) = (app.backup()?, app.backend.fresh_id(), app.caller()?.name().to_owned());
+    let (service, id, owner) = (app.backup()?, app.api.fresh_id(), app.caller()?.name().to_owned());
     let info =
-        TaskInfo { id: id.clone(), owner, started: app.backend.clock().monotonic(), meter: Arc::default() };
+        TaskInfo { id: id.clone(), owner, started: app.api.clock().monotonic(), meter: Arc::default() };
     let work = Box::pin(work(Arc::clone(service), Arc::clone(&info.meter)));
     service.tasks().start(info, async {
         work.await.map(Into::into).map_err(|it| (it.code(), it.detail().to_owned()))
@@ -54,6 +54,6 @@ async fn show(State(app): State<App>, mut parts: Parts) -> Result<JsonBody<Backu
     let id = path_values(&mut parts, &()).await?.remove("task").unwrap_or_default();
     let (info, output) = app.backup()?.tasks().poll(&id, app.caller()?.name()).await?;
     let progress =
-        report::progress(info.meter.read(), app.backend.clock().monotonic().saturating_sub(info.started));
+        report::progress(info.meter.read(), app.api.clock().monotonic().saturating_sub(info.started));
     Ok(JsonBody(BackupTask { schema: SCHEMA, id, progress, result: output.map(|it| it.result.clone()) }))
 }

@@ -104,7 +104,7 @@ async fn replay(
     let source =
         BackupSource { at: options.since.take(), from: options.from.take(), archive: options.archive.take() };
     let (selector, until) =
-        (selector(&app, &hub, &source)?, restore_time(options.until.as_deref(), app.backend.wall())?);
+        (selector(&app, &hub, &source)?, restore_time(options.until.as_deref(), app.api.wall())?);
     if selector.at.is_none() && source.at.or(source.from).or(source.archive).is_some() {
         return Err(Problem::new(
             &codes::BODY_INVALID,

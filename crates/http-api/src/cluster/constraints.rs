@@ -50,7 +50,7 @@ async fn place(
     Json(wanted): Json<HubPlacement>,
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
-    let layout = app.backend.layout().await?;
+    let layout = app.node()?.layout().await?;
     let (hub, policy) = (find_hub(&layout, &name)?, placement::parse_policy(&wanted)?);
     if !force && let Some(why) = policy_blocker(&layout, hub, &policy) {
         return Err(AdminError::PlacementRejected(why).into());
@@ -65,7 +65,7 @@ async fn place(
 }
 
 async fn change_hub(app: &App, command: Command) -> Result<Result<(), Refusal>, Problem> {
-    let reply = app.backend.change_access(audited(app.caller()?.name(), command)).await?;
+    let reply = app.api.change_access(audited(app.caller()?.name(), command)).await?;
     Ok(if let Reply::Refused(refusal) = reply { Err(refusal) } else { Ok(()) })
 }
 
@@ -92,7 +92,7 @@ async fn replicate(
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
     for _ in 0..ATTEMPTS_MAX {
-        let layout = app.backend.layout().await?;
+        let layout = app.node()?.layout().await?;
         let hub = find_hub(&layout, &name)?;
         let after = placement::with_replication(wanted, hub)?;
         if !force && let Some(why) = change_blocker(&layout, hub, &after) {
@@ -125,12 +125,12 @@ async fn limit(
     Json(limit): Json<NodeCapacity>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.backend.layout().await?;
+    let layout = app.node()?.layout().await?;
     let command = Command::SetNodeCapacity(SetNodeCapacity {
         node: find_node(&layout, &node)?.id.0,
         capacity: limit.replicas,
         reserve: limit.effective_reserve(),
     });
-    let changed = convert::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    let changed = convert::changed(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&changed, &layout, &loads(&layout.placements))))
 }

@@ -50,7 +50,7 @@ async fn dump(
     PartitionPath(hub, number): PartitionPath,
 ) -> Result<JsonBody<PartitionDiagnosis>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (layout, _) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+    let (layout, _) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let placement = find_partition(&layout, &hub, number)?;
     Ok(JsonBody(diagnosis::dump(app.node()?, &layout, placement).await))
 }
@@ -70,7 +70,7 @@ async fn restart(
     Params(RestartReplicaQuery { on, dry_run }): Params<RestartReplicaQuery>,
 ) -> Result<JsonBody<PartitionDiagnosis>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let (layout, _) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+    let (layout, _) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let group = find_partition(&layout, &hub, number).map(|it| (it.hub, it.partition))?;
     let (node, me) = (app.node()?, app.node()?.gateway().me());
     // A single node is not registered, and goes by its ID.

@@ -63,15 +63,15 @@ async fn show(
         OptionFuture::from(app.node().ok().map(|node| Box::pin(operations::hosting::health(node))));
     let (services, heard, reports, locks, diagnosis, work) = tokio::join!(
         services,
-        app.backend.layout_or_cached(VotersOf::All),
-        app.backend.reports(),
-        app.backend.locks(),
+        app.api.layout_or_cached(VotersOf::All),
+        app.api.reports(),
+        app.api.locks(),
         diagnosed,
         work
     );
     let (layout, heard_at) = heard?;
-    let (locks, leases) = (locks?, app.backend.cached_leases()?);
-    let (node, node_findings) = app.backend.findings()?;
+    let (locks, leases) = (locks?, app.api.cached_leases()?);
+    let (node, node_findings) = app.api.findings()?;
     let inputs = HealthInputs {
         layout,
         cached_at: heard_at,
@@ -83,7 +83,7 @@ async fn show(
         node_findings,
         diagnosis: diagnosis.into_iter().chain(services).flatten().collect(),
     };
-    Ok(JsonBody(evaluate_health(inputs, policy, app.backend.wall())))
+    Ok(JsonBody(evaluate_health(inputs, policy, app.api.wall())))
 }
 
 fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, Problem> {
@@ -135,7 +135,7 @@ async fn report(
         HealthState::Error => Health::Error,
     };
     let report = Report {
-        about: parse_report_key(name, &app.backend.layout().await?)?,
+        about: parse_report_key(name, &app.node()?.layout().await?)?,
         health: health.into(),
         description: new.description,
         ttl_seconds: parse_span("ttl", &new.ttl, health::TTL_MAX)?.as_secs(),
@@ -158,11 +158,11 @@ async fn withdraw(
     Params(name): Params<HealthReportQuery>,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    change(&app, Command::WithdrawReport(parse_report_key(name, &app.backend.layout().await?)?)).await
+    change(&app, Command::WithdrawReport(parse_report_key(name, &app.node()?.layout().await?)?)).await
 }
 
 async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
-    let Reply::Refused(refusal) = app.backend.change_layout(command).await? else {
+    let Reply::Refused(refusal) = app.node()?.change_layout(command).await? else {
         return Ok(StatusCode::NO_CONTENT);
     };
     if refusal == Refusal::NotFound {

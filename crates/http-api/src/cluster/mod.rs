@@ -9,4 +9,4 @@ pub(super) mod replicas;
 pub(super) mod resolve;
 pub(super) mod routes;
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

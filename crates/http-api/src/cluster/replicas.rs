@@ -43,7 +43,7 @@ async fn add(
     Params(AddReplicaQuery { on, instead_of, dry_run }): Params<AddReplicaQuery>,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
+    let layout = app.api.layout_with(VotersOf::Hub(hub.clone())).await?;
     // Checked here because the catalog cannot distinguish this from an automatic move.
     check_unlocked(&layout)?;
     let command = replicas::plan_add(&layout, &hub, number, &on, instead_of.as_deref())?;
@@ -65,7 +65,7 @@ async fn rebuild(
     Params(RebuildReplicaQuery { on, dry_run }): Params<RebuildReplicaQuery>,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let layout = app.backend.layout_with(VotersOf::Hub(hub.clone())).await?;
+    let layout = app.api.layout_with(VotersOf::Hub(hub.clone())).await?;
     let command = replicas::plan_rebuild(&layout, &hub, number, &on)?;
     place(app, (hub, number), command, dry_run).await
 }
@@ -80,7 +80,7 @@ async fn place(
         return partition(State(app), PartitionPath(hub, number)).await;
     }
     let command = audited(app.caller()?.name(), Command::PlaceReplicas(command));
-    if let Reply::Refused(refusal) = app.backend.change_access(command).await? {
+    if let Reply::Refused(refusal) = app.api.change_access(command).await? {
         return Err(Problem::new(&codes::REPLICAS_STAY, refusal.to_string()));
     }
     partition(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)

@@ -56,18 +56,19 @@ async fn resolve(
     Params(query): Params<ResolveQuery>,
 ) -> Result<JsonBody<ResolvedPartitions>, Problem> {
     app.allow(Action::Read, Resource::Hub(&name))?;
-    let mut layout = match app.backend.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
+    let mut layout = match app.api.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
         Some(layout) => layout,
         // The hub may be new. Only the catalog can confirm that it does not exist.
-        None => app.backend.layout().await?,
+        None => app.node()?.layout().await?,
     };
     let hub = find_hub(&layout, &name)?;
     let (id, meant) = (hub.id, selected_partitions(&query, hub)?);
     if let Some(node) = &query.not_at {
         let node = find_node(&layout, node)?.id;
-        let others = meant.iter().map(|partition| app.backend.await_other_leader((id, *partition), node));
-        futures_util::future::try_join_all(others).await?;
-        let (anew, heard_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+        let gateway = app.node()?.gateway();
+        let routes = Vec::from_iter(meant.iter().map(|partition| gateway.route((id, *partition))));
+        futures_util::future::join_all(routes.iter().map(|route| route.await_other_than(node))).await;
+        let (anew, heard_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
         layout = Layout { heard_at: heard_at.unwrap_or(anew.heard_at), ..anew };
     }
     let placements = meant.into_iter().filter_map(|partition| layout.placement(id, partition));

@@ -81,7 +81,7 @@ pub(crate) fn routes() -> Vec<Route> {
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let loads = loads(&layout.placements);
     let nodes = layout.nodes.iter().map(|node| convert::node(node, &layout, &loads)).collect();
     let cached_at = cached_at.map(rfc3339::since_1970);
@@ -97,7 +97,7 @@ async fn list(State(app): State<App>) -> Result<JsonBody<ClusterNodeList>, Probl
 )]
 async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Catalog).await?;
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
     let found = convert::node(find_node(&layout, &node)?, &layout, &loads(&layout.placements));
     Ok(JsonBody(ClusterNode { cached_at: cached_at.map(rfc3339::since_1970), ..found }))
 }
@@ -118,7 +118,7 @@ async fn drain(
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
     for _ in 0..ATTEMPTS_MAX {
-        let layout = app.backend.layout().await?;
+        let layout = app.node()?.layout().await?;
         let found = find_node(&layout, &node)?;
         // A draining node was already checked, forced or planned.
         let is_draining = found.state == NodeState::Draining;
@@ -158,14 +158,19 @@ async fn drain(
 )]
 async fn resume(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.backend.layout().await?;
+    let layout = app.node()?.layout().await?;
     let reply = set(&app, find_node(&layout, &node)?.id, NodeState::Active, None).await?;
     Ok(JsonBody(convert::node(&convert::changed(reply)?, &layout, &loads(&layout.placements))))
 }
 
-async fn set(app: &App, node: NodeId, state: NodeState, version: Option<u64>) -> Result<Reply, Problem> {
+pub(super) async fn set(
+    app: &App,
+    node: NodeId,
+    state: NodeState,
+    version: Option<u64>,
+) -> Result<Reply, Problem> {
     let command = Command::SetNodeState(SetNodeState { node: node.0, state: state.into(), version });
-    app.backend.change_layout(audited(app.caller()?.name(), command)).await
+    Ok(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)
 }
 
 /// Permanently removes a node.
@@ -183,11 +188,11 @@ async fn remove(
     Params(RemoveNodeQuery { force }): Params<RemoveNodeQuery>,
 ) -> Result<JsonBody<ClusterNode>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    let layout = app.backend.layout_with(VotersOf::All).await?;
+    let layout = app.api.layout_with(VotersOf::All).await?;
     let found = find_node(&layout, &node)?;
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
-    let removed = convert::changed(app.backend.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    let removed = convert::changed(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
 }
 
@@ -203,7 +208,7 @@ async fn partitions(
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<PartitionList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
     let (partitions, cached_at) = (of_hub(&layout, &hub)?, cached_at.map(rfc3339::since_1970));
     Ok(JsonBody(PartitionList { schema: SCHEMA, hub, partitions, cached_at }))
 }
@@ -220,7 +225,7 @@ pub(super) async fn partition(
     PartitionPath(hub, number): PartitionPath,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::Hub(hub.clone())).await?;
     let cached_at = cached_at.map(rfc3339::since_1970);
     let found = of_hub(&layout, &hub)?.into_iter().find(|partition| partition.partition == number);
     found.map(|found| JsonBody(Partition { cached_at, ..found })).ok_or_else(|| {
@@ -243,7 +248,7 @@ async fn move_leader(
     Params(MoveLeaderQuery { to }): Params<MoveLeaderQuery>,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let LeaseStatus { lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { lease, layout, .. } = app.api.sight_of_lease(hub.clone()).await?;
     let group = (HubId(lease.hub), PartitionId(number));
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"));
     let placement = layout.placement(group.0, group.1).ok_or_else(none)?;
@@ -253,7 +258,7 @@ async fn move_leader(
         return Err(stays(why));
     }
     app.note("move-leader", &hub, format!("partition {number} to {}", node.name)).await?;
-    let has_moved = app.backend.move_leader(group, node.id).await?;
+    let has_moved = app.node()?.move_leader(group, node.id).await;
     let outcome = if has_moved { "leader-moved" } else { "leader-stayed" };
     app.note(outcome, &hub, format!("partition {number}")).await.map_err(Problem::after_change)?;
     if !has_moved {
@@ -277,7 +282,7 @@ fn of_hub(layout: &Layout, name: &str) -> Result<Vec<Partition>, Problem> {
 )]
 async fn plan(State(app): State<App>) -> Result<JsonBody<ClusterPlan>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (layout, cached_at) = app.backend.layout_or_cached(VotersOf::All).await?;
+    let (layout, cached_at) = app.api.layout_or_cached(VotersOf::All).await?;
     let plan = tolerance::plan(&layout);
     Ok(JsonBody(ClusterPlan { cached_at: cached_at.map(rfc3339::since_1970), ..plan }))
 }

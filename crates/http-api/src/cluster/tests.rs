@@ -1,75 +1,91 @@
-//! Tests node and placement routes against a fake three-node cluster.
+//! Tests node and placement routes on a node, and their checks on layouts that are hard to hold still.
 
-use axum::body::Body;
 use engine::catalog::placement::Absence;
-use engine::catalog::{ClusterSettings, Command, NodeState, NodeView, Refusal, Reply, Survive};
+use engine::catalog::{NodeState, NodeView, Refusal, Reply, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
+use engine::time::Timestamp;
 use node::layout::Layout;
+use node::testing::cluster::{Net, three, until};
 use node::testing::layout::layout;
+use operations::admin::health::{HealthInputs, evaluate_health};
 use operations::admin::lookup::find_node;
-use operations::admin::tolerance;
+use operations::admin::{nodes, replicas, tolerance};
 use serde_json::{Value, json};
 
-use crate::tests::{Api, Fake, request};
+use crate::tests::Api;
 
-/// A catalog version that the fake always rejects as outdated.
-const OUTDATED: u64 = 7;
+async fn ask(api: &Api, method: &str, path: &str) -> (u16, Value) {
+    api.call(method, path, Value::Null).await
+}
 
-/// Models the catalog's reply.
-pub(crate) fn changed(layout: &Layout, command: &Command) -> Reply {
-    let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
-    let (id, state) = match audited.command.as_ref().expect("it is a command") {
-        Command::SetNodeState(set) if set.version == Some(OUTDATED) => {
-            return Reply::Refused(Refusal::PlanOutdated);
-        }
-        Command::SetNodeState(set) => (set.node, set.state()),
-        Command::RemoveNode(remove) => (remove.node, NodeState::Removed),
-        other => panic!("{other:?} is no change of a node"),
+/// Why `n3` cannot be removed.
+fn removal_blocker(layout: &Layout, force: bool) -> Option<String> {
+    nodes::check_removal_safe(layout, &layout.nodes[2], force).err().map(|why| why.to_string())
+}
+
+/// One subject of the health report for a layout.
+fn health_of(layout: Layout, subject: &str) -> Value {
+    let inputs = HealthInputs {
+        layout,
+        cached_at: None,
+        reports: Some(Vec::new()),
+        locks: Vec::new(),
+        leases: Vec::new(),
+        work: Vec::new(),
+        node: NodeId(1),
+        node_findings: Vec::new(),
+        diagnosis: Vec::new(),
     };
-    let found = layout.nodes.iter().find(|node| node.id.0 == id);
-    found
-        .map_or(Reply::Refused(Refusal::NodeNotFound), |node| Reply::Node(NodeView { state, ..node.clone() }))
+    let health = json!(evaluate_health(inputs, Default::default(), Timestamp::ZERO));
+    health["subjects"].as_array().unwrap().iter().find(|it| it["subject"] == subject).unwrap().clone()
 }
 
-async fn ask(method: &str, path: &str) -> (u16, Value) {
-    let request = request(method, path).body(Body::empty()).expect("a request");
-    let reached = Api::new(Fake::default()).send(request).await;
-    (reached.status.as_u16(), reached.json())
-}
-
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_are_found_by_number_and_by_name() {
-    let (status, list) = ask("GET", "/api/v1/nodes").await;
+    let api = Api::with_three_nodes().await;
+    let (status, list) = ask(&api, "GET", "/api/v1/nodes").await;
     assert_eq!((status, list["nodes"].as_array().map(Vec::len)), (200, Some(3)));
     let expected = json!({
-        "id": 1, "name": "n1", "state": "active", "witness": false, "address": "10.0.0.1:4003", "fault_domain": "/eu/a",
-        "replicas": 3, "incarnation": 1, "joined_at": "1970-01-01T00:00:00.000000Z"
+        "id": 1, "name": "n1", "state": "active", "witness": false, "address": "127.0.0.1:4003", "fault_domain": "/eu/a",
+        "replicas": 3, "incarnation": 1, "site": "west", "joined_at": list["nodes"][0]["joined_at"]
     });
     for node in ["1", "n1"] {
-        assert_eq!(ask("GET", &format!("/api/v1/nodes/{node}")).await, (200, expected.clone()));
+        assert_eq!(ask(&api, "GET", &format!("/api/v1/nodes/{node}")).await, (200, expected.clone()));
     }
-    let (status, problem) = ask("GET", "/api/v1/nodes/n9").await;
+    let (status, problem) = ask(&api, "GET", "/api/v1/nodes/n9").await;
     assert_eq!((status, &problem["code"]), (404, &json!("OL-2060")));
 }
 
-#[tokio::test]
-async fn cached_layout_is_listed_with_its_time_when_the_catalog_is_unavailable() {
-    for (path, items) in [("/api/v1/nodes", "nodes"), ("/api/v1/hubs/orders/partitions", "partitions")] {
-        let request = request("GET", path).body(Body::empty()).expect("a request");
-        let told = Api::new(Fake::without("seeds")).send(request).await.json();
-        assert_eq!(told["heard_at"], "1970-01-01T00:00:01.000Z", "{told}");
-        assert!(told[items].as_array().is_some_and(|items| !items.is_empty()), "{told}");
-        assert_eq!(ask("GET", path).await.1["heard_at"], Value::Null);
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_without_a_quorum_is_unready_and_lists_its_cached_layout() {
+    let net = Net::with_leases(std::time::Duration::from_secs(3));
+    let mut members = three(&net).await;
+    let last = members.remove(0);
+    let api = Api::of(&last.node, last.node.clock());
+    until(async || {
+        let list = api.get("/api/v1/nodes").await.json();
+        list["nodes"].is_array() && list["heard_at"].is_null()
+    })
+    .await;
+    for member in members {
+        member.end(&net).await;
     }
+    last.serves(false).await;
+    assert_eq!(api.get("/readyz").await.code().as_deref(), Some("OL-4009"));
+    for (path, items) in [("/api/v1/nodes", "nodes"), ("/api/v1/hubs/orders/partitions", "partitions")] {
+        let list = api.get(path).await.json();
+        assert!(list["heard_at"].is_string() && list[items][0].is_object(), "{list}");
+    }
+    last.end(&net).await;
+    net.cable.unplug();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plan_checks_a_drain_against_its_own_replica_counts() {
+    let api = Api::with_three_nodes().await;
     let danger = async |hubs: Value| {
         let body = json!({"specification": {"hubs": hubs, "nodes": {"n3": {"state": "draining"}}}});
-        let request = request("POST", "/api/v1/cluster/apply").header("content-type", "application/json");
-        let request = request.body(Body::from(body.to_string())).expect("a request");
-        let planned = Api::new(Fake::default()).send(request).await.json();
+        let planned = api.post("/api/v1/cluster/apply", body).await.json();
         let drain = planned["changes"].as_array().and_then(|all| all.last());
         drain.unwrap_or_else(|| panic!("{planned}"))["danger"].to_string()
     };
@@ -77,111 +93,114 @@ async fn plan_checks_a_drain_against_its_own_replica_counts() {
     assert!(!danger(json!({"orders": {"replicas": 1}})).await.contains("could not leave n3"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_that_the_catalog_would_refuse_is_not_planned() {
+    let api = Api::with_three_nodes().await;
     for (lease, part) in
         [(json!({"grants": [{}]}), "grants"), (json!({"activities": {"": "owner"}}), "activities")]
     {
         let body = json!({"specification": {"hubs": {"orders": {"lease": lease}}}});
-        let request = request("POST", "/api/v1/cluster/apply").header("content-type", "application/json");
-        let request = request.body(Body::from(body.to_string())).expect("a request");
-        let problem = Api::new(Fake::default()).send(request).await.json();
+        let problem = api.post("/api/v1/cluster/apply", body).await.json();
         assert!(problem["detail"].to_string().contains(&format!("lease.{part}")), "{problem}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_is_drained_only_if_all_its_replicas_can_move() {
-    let (status, problem) = ask("POST", "/api/v1/nodes/n3/drain").await;
+    let api = Api::with_three_nodes().await;
+    let (status, problem) = ask(&api, "POST", "/api/v1/nodes/n3/drain").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));
     assert_eq!(
-        problem["detail"],
+        nodes::check_drain_safe(&layout(), &layout().nodes[2]).unwrap_err().to_string(),
         "1 replicas could not leave n3, such as partition 0 of hub orders: \
          3 replicas need one node each, but only 2 of 3 nodes are eligible: \"n3\" is draining"
     );
-    let (status, node) = ask("POST", "/api/v1/nodes/n3/drain?force=true").await;
+    let (status, node) = ask(&api, "POST", "/api/v1/nodes/n3/drain?force=true").await;
     assert_eq!((status, &node["state"]), (200, &json!("draining")));
-    let (status, node) = ask("POST", "/api/v1/nodes/3/resume").await;
+    let (status, node) = ask(&api, "POST", "/api/v1/nodes/3/resume").await;
     assert_eq!((status, &node["state"]), (200, &json!("active")));
 }
 
-#[tokio::test]
-async fn locked_cluster_accepts_a_drain_only_for_a_node_that_a_plan_drained() {
-    let mut fake = Fake::default();
-    fake.layout.cluster_settings.lock = engine::catalog::Lock::Locked.into();
-    fake.layout.nodes[1].state = NodeState::Draining;
-    let api = Api::new(fake);
-    let drain = async |rest: &str| {
-        let request = request("POST", &format!("/api/v1/nodes/{rest}")).body(Body::empty());
-        api.send(request.expect("a request")).await.json()
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn locked_cluster_accepts_a_drain_only_for_a_draining_node() {
+    let api = Api::with_three_nodes().await;
+    let drain = async |rest: &str| api.plain("POST", &format!("/api/v1/nodes/{rest}")).await.json();
+    drain("n2/drain?force=true").await;
+    let lock = async |plan: &Value| {
+        api.post("/api/v1/cluster/apply", json!({"specification": {"locked": true}, "plan": plan}))
+            .await
+            .json()
     };
+    assert_eq!(lock(&lock(&Value::Null).await["plan"]).await["applied"], true);
     assert_eq!(drain("n2/drain").await["state"], "draining");
     assert_eq!(drain("n3/drain?force=true&dry_run=true").await["code"], "OL-2080");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_holds_replicas_is_not_removed() {
-    let (status, problem) = ask("DELETE", "/api/v1/nodes/n1").await;
+    let api = Api::with_three_nodes().await;
+    let (status, problem) = ask(&api, "DELETE", "/api/v1/nodes/n1").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
     assert_eq!(problem["detail"], "3 replicas are placed on n1: the catalog, orders/0, orders/1");
+    api.place(&[1, 2]).await;
+    assert_eq!(ask(&api, "DELETE", "/api/v1/nodes/n3").await.1["code"], "OL-2061", "its queue is unknown");
+    // A removal is refused if a leader reports its voters late.
+    until(async || ask(&api, "DELETE", "/api/v1/nodes/n3?force=true").await.1["state"] == "removed").await;
 }
 
-#[tokio::test]
-async fn node_is_removed_once_no_partition_needs_it_and_its_queued_writes_are_sent() {
+#[test]
+fn node_is_removed_once_no_partition_needs_it_and_its_queued_writes_are_sent() {
     let mut layout = layout();
     layout.placements[1].replicas.truncate(2);
-    let remove = async |layout: &Layout, query: &str| {
-        let mut fake = Fake::default();
-        fake.layout = layout.clone();
-        let request = request("DELETE", &format!("/api/v1/nodes/n3{query}")).body(Body::empty());
-        let reached = Api::new(fake).send(request.expect("a request")).await;
-        (reached.status.as_u16(), reached.json())
-    };
     let needed = "may still have a voter on n3: its leader has not confirmed the removal";
     let (catalog, orders) = ((HubId(0), PartitionId(0)), (HubId(1), PartitionId(0)));
     assert_eq!(
-        remove(&layout, "").await.1["detail"],
+        removal_blocker(&layout, false).unwrap(),
         format!("the catalog {needed}"),
         "nobody could be asked"
     );
     layout.voters.extend([(catalog, vec![1]), (orders, vec![1, 2, 3])]);
-    assert_eq!(remove(&layout, "?force=true").await.1["detail"], format!("orders/0 {needed}"));
+    assert_eq!(removal_blocker(&layout, true).unwrap(), format!("orders/0 {needed}"));
     layout.voters.insert(orders, vec![1, 2]);
     layout.queued.insert(NodeId(3), 2);
-    let (status, problem) = remove(&layout, "").await;
-    assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
-    assert_eq!(problem["detail"], "2 writes are queued on n3 and not sent yet");
-    let (status, removed) = remove(&layout, "?force=true").await;
-    assert_eq!((status, &removed["state"], &removed["queued"]), (200, &json!("removed"), &json!(2)));
+    assert_eq!(removal_blocker(&layout, false).unwrap(), "2 writes are queued on n3 and not sent yet");
+    assert_eq!(removal_blocker(&layout, true), None);
+    assert_eq!(super::convert::node(&layout.nodes[2], &layout, &Default::default()).queued, Some(2));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_show_their_desired_placement() {
-    let (status, list) = ask("GET", "/api/v1/hubs/orders/partitions").await;
+    let api = Api::with_three_nodes().await;
+    let (status, list) = ask(&api, "GET", "/api/v1/hubs/orders/partitions").await;
     assert_eq!((status, list["partitions"].as_array().map(Vec::len)), (200, Some(2)));
-    let (_, one) = ask("GET", "/api/v1/hubs/orders/partitions/1").await;
     let replicas = json!([{ "replica": 1, "node": 1, "node_name": "n1", "witness": false, "lag": 0 }]);
     let shown = json!({ "partition": 1, "version": 0, "first": [1], "replicas": replicas, "voters": [1], "leader": 1 });
-    assert_eq!(one, shown);
-    assert_eq!(ask("GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
-    assert_eq!(ask("GET", "/api/v1/hubs/orders/partitions/x").await.1["code"], "OL-2023");
-    assert_eq!(ask("GET", "/api/v1/hubs/bills/partitions").await.1["code"], "OL-2001");
+    // Voters that are reported late are omitted.
+    until(async || ask(&api, "GET", "/api/v1/hubs/orders/partitions/1").await.1 == shown).await;
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/partitions/x").await.1["code"], "OL-2023");
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/bills/partitions").await.1["code"], "OL-2001");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_only_to_an_eligible_node() {
+    let api = Api::with_three_nodes().await;
     let path = |partition: u32| format!("/api/v1/hubs/orders/partitions/{partition}/move-leader");
-    assert_eq!(ask("POST", &(path(0) + "?to=n1")).await.0, 200);
-    assert_eq!(ask("POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
-    assert_eq!(ask("POST", &path(0)).await.0, 400);
+    assert_eq!(ask(&api, "POST", &(path(0) + "?to=n1")).await.0, 200);
+    assert_eq!(ask(&api, "POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
+    assert_eq!(ask(&api, "POST", &path(0)).await.0, 400);
     for (path, why) in [
-        (path(0) + "?to=n2", "n2 is not at the site that owns the task hub, \"east\""),
+        (path(0) + "?to=n2", "n2 is unresponsive"),
         (path(1) + "?to=n2", "n2 has no replica of this partition; its replicas are on: n1"),
-        (path(1) + "?to=n1", "n1 did not become the leader: it is too far behind or unreachable"),
     ] {
-        let (status, problem) = ask("POST", &path).await;
+        let (status, problem) = ask(&api, "POST", &path).await;
         assert_eq!((status, &problem["code"], &problem["detail"]), (409, &json!("OL-2069"), &json!(why)));
     }
+    let (mut layout, lease) =
+        (layout(), engine::catalog::Lease { owner: "east".to_owned(), ..Default::default() });
+    layout.nodes[0].site.clone_from(&lease.owner);
+    let why = replicas::cannot_lead(&layout, &layout.placements[1], &layout.nodes[1], &lease);
+    assert_eq!(why.unwrap(), r#"n2 is not at the site that owns the task hub, "east""#);
 }
 
 #[test]
@@ -275,41 +294,37 @@ fn domain_loss_is_tolerated_only_if_each_voter_set_keeps_a_quorum() {
 }
 
 /// The texts of the health findings for a subject.
-async fn found_of(layout: Layout, subject: &str) -> Vec<String> {
-    let mut fake = Fake::default();
-    fake.layout = layout;
-    let told = Api::new(fake).get("/api/v1/health").await.json();
-    let subjects = told["subjects"].as_array().expect("subjects");
-    let subject = subjects.iter().find(|it| it["subject"] == subject).expect("it is there");
+fn found_of(layout: Layout, subject: &str) -> Vec<String> {
+    let subject = health_of(layout, subject);
     let findings = subject["findings"].as_array().expect("findings");
     findings.iter().map(|it| it["description"].as_str().expect("a text").to_owned()).collect()
 }
 
-#[tokio::test]
-async fn health_distinguishes_a_failed_wal_from_an_unreachable_node() {
+#[test]
+fn health_distinguishes_a_failed_wal_from_an_unreachable_node() {
     let mut layout = with_voters(&[vec![1, 2, 3]], Some(3));
-    assert_eq!(found_of(layout.clone(), "node/n3").await, ["unreachable from all other nodes"]);
+    assert_eq!(found_of(layout.clone(), "node/n3"), ["unreachable from all other nodes"]);
     layout.absent.failed.insert(NodeId(3));
-    assert_eq!(found_of(layout, "node/n3").await, ["its WAL has failed (OL-S001) or stalled (OL-S016)"]);
+    assert_eq!(found_of(layout, "node/n3"), ["its WAL has failed (OL-S001) or stalled (OL-S016)"]);
 }
 
-#[tokio::test]
-async fn replica_move_is_healthy_while_the_old_replica_is_a_reachable_voter() {
+#[test]
+fn replica_move_is_healthy_while_the_old_replica_is_a_reachable_voter() {
     for (voters, silent, is_well) in
         [(vec![1, 2, 4], None, true), (vec![1, 2, 4], Some(4), false), (vec![1, 2], None, false)]
     {
         // Replica 3 is replacing replica 4, which is on a fourth node.
         let mut layout = with_voters(&[voters], silent);
-        layout.nodes = with_spare_node().layout.nodes;
+        layout.nodes = with_spare_node().nodes;
         layout.hubs[0].survive = Survive::Host;
         layout.placements[0].left = vec![NodeId(4)];
-        let found = found_of(layout, "hub/orders/0").await;
+        let found = found_of(layout, "hub/orders/0");
         assert_eq!(found.is_empty(), is_well, "{found:?}");
     }
 }
 
-#[tokio::test]
-async fn health_reports_a_voter_set_without_a_quorum() {
+#[test]
+fn health_reports_a_voter_set_without_a_quorum() {
     let cases = [
         (vec![vec![1, 2, 3]], 1, None),
         (vec![vec![1, 2, 3], vec![1]], 3, None),
@@ -317,21 +332,16 @@ async fn health_reports_a_voter_set_without_a_quorum() {
         (vec![vec![1, 2, 3, 4]], 1, Some("warning")),
     ];
     for (sets, silent, health) in cases {
-        let mut fake = Fake::default();
-        fake.layout = with_voters(&sets, Some(silent));
-        let told = Api::new(fake).get("/api/v1/health").await.json();
-        let subjects = told["subjects"].as_array().expect("subjects");
-        let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
+        let partition = health_of(with_voters(&sets, Some(silent)), "hub/orders/0");
         let findings = partition["findings"].as_array().expect("findings");
         let of_voters = findings.iter().find(|it| it["property"] == "voters");
         assert_eq!(of_voters.and_then(|it| it["health"].as_str()), health, "{partition}");
     }
 }
 
-#[tokio::test]
-async fn plan_reports_tolerated_losses_and_the_remaining_margin() {
-    let (status, plan) = ask("GET", "/api/v1/cluster/plan").await;
-    assert_eq!(status, 200);
+#[test]
+fn plan_reports_tolerated_losses_and_the_remaining_margin() {
+    let plan = json!(tolerance::plan(&layout()));
     let levels: Vec<(&str, u64, u64)> = plan["levels"]
         .as_array()
         .expect("levels")
@@ -377,95 +387,83 @@ fn text_matching_one_nodes_number_and_anothers_name_is_rejected() {
     assert_eq!(["2", "02", "03", "n2"].map(found), [None, Some(2), Some(3), Some(2)]);
 }
 
-#[tokio::test]
-async fn node_with_unknown_queued_writes_is_removed_only_by_force() {
+#[test]
+fn node_with_unknown_queued_writes_is_removed_only_by_force() {
     let mut layout = layout();
     layout.placements[1].replicas.truncate(2);
     layout.voters.extend([((HubId(0), PartitionId(0)), vec![1]), ((HubId(1), PartitionId(0)), vec![1, 2])]);
-    let remove = async |layout: &Layout, query: &str| {
-        let mut fake = Fake::default();
-        fake.layout = layout.clone();
-        Api::new(fake).plain("DELETE", &format!("/api/v1/nodes/n3{query}")).await.json()
-    };
     let unknown = "n3 has not reported whether it has queued writes";
-    assert_eq!(remove(&layout, "").await["detail"], unknown, "it was never heard");
+    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it was never heard");
     layout.queued.insert(NodeId(3), 0);
-    assert_eq!(remove(&layout, "").await["state"], "removed");
+    assert_eq!(removal_blocker(&layout, false), None);
     layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
-    assert_eq!(remove(&layout, "").await["detail"], unknown, "it is not heard any more");
-    assert_eq!(remove(&layout, "?force=true").await["state"], "removed");
+    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it is not heard any more");
+    assert_eq!(removal_blocker(&layout, true), None);
 }
 
-#[tokio::test]
-async fn partition_with_unknown_voters_is_not_healthy() {
+#[test]
+fn partition_with_unknown_voters_is_not_healthy() {
     let group = (HubId(1), PartitionId(0));
     for (voters, health) in [(Some(vec![1, 2, 3]), "ok"), (None, "warning")] {
-        let mut fake = Fake::default();
-        fake.layout.hubs[0].survive = Survive::Host;
-        fake.layout.leaders.insert(group, NodeId(1));
-        fake.layout.voters.extend(voters.map(|voters| (group, voters)));
-        let told = Api::new(fake).get("/api/v1/health").await.json();
-        let subjects = told["subjects"].as_array().expect("subjects");
-        let partition = subjects.iter().find(|it| it["subject"] == "hub/orders/0").expect("it is there");
+        let mut layout = layout();
+        layout.hubs[0].survive = Survive::Host;
+        layout.leaders.insert(group, NodeId(1));
+        layout.voters.extend(voters.map(|voters| (group, voters)));
+        let partition = health_of(layout, "hub/orders/0");
         assert_eq!(partition["health"], health, "{partition}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drain_is_not_applied_on_an_outdated_check() {
-    for (version, query, status) in [(1, "", 200), (OUTDATED, "", 409), (OUTDATED, "?force=true", 200)] {
-        let mut fake = Fake::default();
-        fake.layout.placements[1].replicas.truncate(2);
-        fake.layout.cluster_settings =
-            ClusterSettings { agreed: engine::catalog::EDITION, version, ..ClusterSettings::default() };
-        let reached = Api::new(fake).plain("POST", &format!("/api/v1/nodes/n3/drain{query}")).await;
-        assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
-    }
+    let api = Api::with_three_nodes().await;
+    api.place(&[1]).await;
+    let checked = api.node.layout().await.unwrap().cluster_settings.version;
+    assert_eq!(ask(&api, "POST", "/api/v1/nodes/n2/drain").await.1["state"], "draining");
+    let late = super::routes::set(&api.app, NodeId(3), NodeState::Draining, Some(checked)).await;
+    assert_eq!(late.unwrap(), Reply::Refused(Refusal::PlanOutdated));
 }
 
 /// Adds a fourth node in a third zone. Partition 0 of `orders` has no change in progress.
-fn with_spare_node() -> Fake {
-    let mut fake = Fake::default();
+fn with_spare_node() -> Layout {
+    let mut layout = layout();
     let (name, fault_domain) = ("n4".to_owned(), "/eu/c".to_owned());
-    let spare = NodeView { id: NodeId(4), name, fault_domain, ..fake.layout.nodes[0].clone() };
-    fake.layout.nodes.push(spare);
-    fake.layout.voters.insert((HubId(1), PartitionId(0)), vec![1, 2, 3]);
-    fake
+    let spare = NodeView { id: NodeId(4), name, fault_domain, ..layout.nodes[0].clone() };
+    layout.nodes.push(spare);
+    layout.voters.insert((HubId(1), PartitionId(0)), vec![1, 2, 3]);
+    layout
 }
 
-const ADD_SPARE: &str = "/api/v1/hubs/orders/partitions/0/add-replica?dry_run=true&on=n4&instead_of=";
-
-#[tokio::test]
-async fn a_dry_run_does_not_promise_a_second_witness() {
-    let mut fake = with_spare_node();
-    fake.layout.nodes[2..].iter_mut().for_each(|node| node.witness = true);
-    let api = Api::new(fake);
-    let second = api.plain("POST", &format!("{ADD_SPARE}n2")).await;
-    assert!(second.text.contains("n4 is a witness"), "{}", second.text);
-    let other = api.plain("POST", &format!("{ADD_SPARE}n3")).await;
-    assert_eq!(other.status.as_u16(), 200, "{}", other.text);
+fn add_spare(layout: &Layout, instead_of: Option<&str>) -> Result<(), String> {
+    replicas::plan_add(layout, "orders", 0, "n4", instead_of).map(drop).map_err(|why| why.to_string())
 }
 
-#[tokio::test]
-async fn manual_placement_rejects_a_node_with_a_full_disk() {
-    for (node, status) in [(4, 409), (2, 200)] {
-        let mut fake = with_spare_node();
-        fake.layout.absent.full.insert(NodeId(node));
-        let reached = Api::new(fake).plain("POST", &format!("{ADD_SPARE}n2")).await;
-        assert_eq!(reached.status.as_u16(), status, "{}", reached.text);
+#[test]
+fn manual_placement_rejects_a_second_witness() {
+    let mut layout = with_spare_node();
+    layout.nodes[2..].iter_mut().for_each(|node| node.witness = true);
+    assert!(add_spare(&layout, Some("n2")).unwrap_err().contains("n4 is a witness"));
+    assert_eq!(add_spare(&layout, Some("n3")), Ok(()));
+}
+
+#[test]
+fn manual_placement_rejects_a_node_with_a_full_disk() {
+    for (node, is_ok) in [(4, false), (2, true)] {
+        let mut layout = with_spare_node();
+        layout.absent.full.insert(NodeId(node));
+        assert_eq!(add_spare(&layout, Some("n2")).is_ok(), is_ok, "{node}");
     }
 }
 
-#[tokio::test]
-async fn replica_is_rejected_only_if_it_worsens_the_placement() {
+#[test]
+fn replica_is_rejected_only_if_it_worsens_the_placement() {
     // Two of three are in zone b, and five are wanted.
-    for (zone, instead, status) in [("/eu/c", "", 200), ("/eu/a", "", 409), ("/eu/b", "&instead_of=n1", 409)]
+    for (zone, instead, is_ok) in
+        [("/eu/c", None, true), ("/eu/a", None, false), ("/eu/b", Some("n1"), false)]
     {
-        let mut fake = with_spare_node();
-        fake.layout.hubs[0].replicas_target = 5;
-        fake.layout.nodes[3].fault_domain = zone.to_owned();
-        let path = ADD_SPARE.replace("&instead_of=", instead);
-        let reached = Api::new(fake).plain("POST", &path).await;
-        assert_eq!(reached.status.as_u16(), status, "{zone}: {}", reached.text);
+        let mut layout = with_spare_node();
+        layout.hubs[0].replicas_target = 5;
+        layout.nodes[3].fault_domain = zone.to_owned();
+        assert_eq!(add_spare(&layout, instead).is_ok(), is_ok, "{zone}");
     }
 }

@@ -129,7 +129,7 @@ async fn entry(
     let (name, key) = (path.name, path.key.unwrap_or_default());
     let scan = ItemScan { collection: name.clone(), prefix: key.clone(), ..ItemScan::default() };
     let read = async { hub.read_collections(partition, Selection::Entry(scan)).await.map_err(Problem::from) };
-    let (mut found, as_of): (ReadResult, _) = mode.read(&*app.backend, Box::pin(read)).await?;
+    let (mut found, as_of): (ReadResult, _) = mode.read(&app, Box::pin(read)).await?;
     let item = found.items.pop().ok_or_else(|| {
         let detail = format!("dictionary {name:?} has no key {key:?} in partition {partition}");
         Problem::new(&codes::DICTIONARY_KEY_NOT_FOUND, detail)
@@ -147,7 +147,7 @@ async fn list_collections(
     let hub = Box::pin(open_hub(app, hub, Action::Read)).await?;
     let scan = ItemScan { kind: kind.into(), ..ItemScan::default() };
     let read = read_page(&hub, None, Selection::Collections, scan, query);
-    let (page, as_of): (Page, Option<AsOf>) = mode.read(&*app.backend, Box::pin(read)).await?;
+    let (page, as_of): (Page, Option<AsOf>) = mode.read(&app, Box::pin(read)).await?;
     Ok(CollectionList { schema: SCHEMA, collections: page.collections, next: page.next, as_of })
 }
 
@@ -169,7 +169,7 @@ async fn list_items(
         ..ItemScan::default()
     };
     let read = read_page(&hub, only, Selection::Items, scan, PageQuery { limit, cursor });
-    let (page, as_of): (Page, Option<AsOf>) = mode.read(&*app.backend, Box::pin(read)).await?;
+    let (page, as_of): (Page, Option<AsOf>) = mode.read(&app, Box::pin(read)).await?;
     Ok(CollectionItemList { schema: SCHEMA, items: page.items, next: page.next, as_of })
 }
 

@@ -3,7 +3,7 @@
 mod node;
 pub(super) mod routes;
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
 
 use std::fmt;
 

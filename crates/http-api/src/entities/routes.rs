@@ -99,14 +99,13 @@ async fn list(
     read_mode: ReadMode,
 ) -> Result<JsonBody<EntityList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = parse_filter(&listing, app.backend.wall())?;
+    let filter = parse_filter(&listing, app.api.wall())?;
     // The cursor must stay valid while a relative time moves.
     let identity = parse_filter(&listing, Timestamp::ZERO)?;
     let limit = page_size(listing.limit)?;
     let name = format!("entities of {hub}: {identity:?}");
     let after = listing.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (page, as_of) =
-        read_mode.read(&*app.backend, app.backend.entities(hub, filter, after, limit)).await?;
+    let (page, as_of) = read_mode.read(&app, app.api.entities(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(EntityList { schema: SCHEMA, entities: page.entities, next, as_of }))
 }
@@ -124,7 +123,7 @@ async fn show(
     read_mode: ReadMode,
 ) -> Result<JsonBody<Entity>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, path.id.as_instance()))?;
-    let (found, as_of) = read_mode.read(&*app.backend, app.backend.entity(path.hub, path.id.clone())).await?;
+    let (found, as_of) = read_mode.read(&app, app.api.entity(path.hub, path.id.clone())).await?;
     found.map(|entity| JsonBody(Entity { as_of, ..entity })).ok_or_else(|| not_found(&path.id))
 }
 
@@ -143,7 +142,7 @@ async fn signal(
     repeat: IdempotencyKey,
     AnyJson(input): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
-    let at = signaling.at.map(|at| resolve_time("at", &at, app.backend.wall())).transpose()?;
+    let at = signaling.at.map(|at| resolve_time("at", &at, app.api.wall())).transpose()?;
     let input = parse_value("the operation's input", input)?;
     let command = signal_command(&app, &path.id, name, input, (at, repeat.request, None));
     done(&app, path, command).await
@@ -158,7 +157,7 @@ pub(crate) fn signal_command(
     (at, request, trace): (Option<Timestamp>, Option<RequestId>, Option<TraceContext>),
 ) -> Command {
     let signaled = EntityOperationSignaled {
-        request_id: app.backend.fresh_id(),
+        request_id: app.api.fresh_id(),
         operation,
         scheduled_time: at.map(Into::into),
         input,
@@ -235,9 +234,9 @@ async fn delete(
         request: repeat.request,
         caller: app.caller()?.name().to_owned(),
     });
-    match app.backend.ask(path.hub.clone(), path.id.as_instance().clone(), command).await? {
+    match app.api.ask(path.hub.clone(), path.id.as_instance().clone(), command).await? {
         Reply::Purged { count: 0 } => {
-            let found = app.backend.entity(path.hub, path.id.clone()).await?;
+            let found = app.api.entity(path.hub, path.id.clone()).await?;
             found.map(|_| JsonBody(Purged { schema: SCHEMA, purged: 0 })).ok_or_else(|| not_found(&path.id))
         }
         Reply::Purged { count } => Ok(JsonBody(Purged { schema: SCHEMA, purged: count })),
@@ -250,7 +249,7 @@ async fn delete(
 
 async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, path.id.as_instance()))?;
-    let changed = match app.backend.ask(path.hub, path.id.as_instance().clone(), command).await? {
+    let changed = match app.api.ask(path.hub, path.id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused_of(refusal, &path.id)),

@@ -1,57 +1,17 @@
-//! Tests entity routes against a fake node.
+//! Tests the entity routes.
 
-use api::Entity;
-use engine::event::EventKind;
-use engine::partition::command::Command;
-use engine::partition::effect::{Refusal, Reply};
-use engine::partition::view::EntitiesKind;
+use engine::id::EntityId;
+use engine::partition::effect::Refusal;
 use http::StatusCode;
-use node::lists::States;
 use serde_json::{Value, json};
 
-use super::{EntityFilter, EntityPage};
-use crate::convert::stored_json;
-use crate::tests::{Api, Fake};
+use crate::tests::{Api, worker};
 
-/// An entity as returned when its state is requested.
-pub(crate) fn entity(key: &str, state: Option<&str>) -> Entity {
-    Entity {
-        as_of: None,
-        id: format!("@counter@{key}"),
-        name: "counter".to_owned(),
-        key: key.to_owned(),
-        partition: 0,
-        modified_at: "2026-01-01T00:00:00.500000Z".to_owned(),
-        backlog: 0,
-        locked_by: None,
-        stuck: None,
-        state_bytes: state.map(|state| u32::try_from(state.len()).expect("a short state")),
-        state: state.map(stored_json),
-    }
-}
-
-/// The fake node's page of `all`.
-pub(crate) fn page(all: &[Entity], filter: &EntityFilter, after: Option<String>, limit: usize) -> EntityPage {
-    let (after, wanted) = (after.unwrap_or_default(), &filter.entities);
-    let of_kind = |found: &&Entity| match wanted.kind {
-        EntitiesKind::WithState => found.state_bytes.is_some(),
-        EntitiesKind::All => true,
-        EntitiesKind::Stuck => found.stuck.is_some(),
-    };
-    let matching = all.iter().filter(|found| found.id > after && found.id.starts_with(&wanted.prefix));
-    let mut entities: Vec<Entity> = matching.filter(of_kind).take(limit + 1).cloned().collect();
-    let next = (entities.len() > limit).then(|| entities[limit - 1].id.clone());
-    entities.truncate(limit);
-    for entity in entities.iter_mut().filter(|_| filter.states == States::Left) {
-        entity.state = None;
-    }
-    EntityPage { entities, next }
-}
-
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entities_are_listed_shown_signalled_and_resumed() {
-    let stuck = Entity { stuck: Some("ten attempts".to_owned()), ..entity("b", None) };
-    let api = Api::new(Fake::default().with_entities(vec![entity("a", Some("41")), stuck]));
+    let api = Api::start().await;
+    worker::create_entity(&api, "orders", "@counter@a", Some("41")).await;
+    worker::create_entity(&api, "orders", "@counter@b", None).await;
     let at = |rest: &str| format!("/api/v1/hubs/orders/entities{rest}");
     let page = api.get(&at("?limit=1&values=true")).await.json();
     assert_eq!(
@@ -75,22 +35,23 @@ async fn entities_are_listed_shown_signalled_and_resumed() {
         api.post(&path, json!(1.50)).await.json(),
         json!({"schema": 1, "id": "@counter@a", "changed": true})
     );
-    let Some(Command::SignalEntity(signal)) = api.asked().pop() else { panic!("it is no signal") };
-    let Some(EventKind::EntityOperationSignaled(signaled)) = signal.event.kind else { panic!("no signal") };
-    assert_eq!((signaled.operation.as_str(), signaled.input.as_deref()), ("add", Some("1.5")));
-    assert_eq!(signaled.scheduled_time.map(|at| at.seconds), Some(1_795_262_400));
-    assert!(!signaled.request_id.is_empty(), "a .NET worker loses its stream with a signal that has no id");
+    assert_eq!(api.get(&at("/@counter@a")).await.json()["backlog"], 0, "the signal is not due");
+    api.post(&at("/@counter@d/signals/add"), json!(1.50)).await;
+    let batch = format!("{:?}", worker::take(&*api.hub("orders").await, "@counter@d", 1).await);
+    assert!(batch.contains(r#"operation: "add""#) && batch.contains(r#""1.5""#), "{batch}");
+    assert!(
+        !batch.contains(r#"request_id: """#),
+        "a .NET worker loses its stream with a signal that has no id"
+    );
     assert_eq!(api.plain("POST", &at("/@counter@b/resume")).await.status, StatusCode::OK);
-    assert_eq!(api.plain("DELETE", &at("/@counter@a")).await.json()["purged"], 0);
+    assert_eq!(api.plain("DELETE", &at("/@counter@a")).await.json()["purged"], 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_mailbox_and_missing_entity_give_different_errors() {
-    let refused = |refusal| Api::replying(Reply::Refused(refusal));
-    let path = "/api/v1/hubs/orders/entities/@counter@a/signals/add";
-    let full = refused(Refusal::MailboxFull).plain("POST", path).await;
-    assert_eq!((full.status, full.code().as_deref()), (StatusCode::TOO_MANY_REQUESTS, Some("OL-2044")));
+    let full = super::routes::refused_of(Refusal::MailboxFull, &EntityId::parse("@counter@a").unwrap());
+    assert_eq!((full.status(), full.code().id), (StatusCode::TOO_MANY_REQUESTS, "OL-2044"));
     let path = "/api/v1/hubs/orders/entities/@counter@a/resume";
-    let missing = refused(Refusal::InstanceNotFound).plain("POST", path).await;
+    let missing = Api::start().await.plain("POST", path).await;
     assert_eq!((missing.status, missing.code().as_deref()), (StatusCode::NOT_FOUND, Some("OL-2043")));
 }

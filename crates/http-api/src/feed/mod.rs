@@ -1,6 +1,4 @@
-//! Lifecycle events: `routes` has the handlers and `node` queries the partitions.
+//! Lifecycle events: `routes` has the handlers and `partitions` reads and writes.
 
-mod node;
+mod partitions;
 pub(super) mod routes;
-
-pub(super) use node::{letters, page, resend, standing};

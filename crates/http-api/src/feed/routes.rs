@@ -6,6 +6,7 @@ use axum::extract::State;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
+use super::partitions;
 use crate::extract::{HubPath, Json, Params, page_size};
 use crate::permits::Need;
 use crate::problem::Problem;
@@ -42,7 +43,7 @@ async fn list(
     let limit = page_size(query.limit)?;
     let name = format!("events of {hub}");
     let after = query.after.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (events, next) = app.backend.events(hub, after, limit).await?;
+    let (events, next) = partitions::page(&*app.hub(&hub).await?, after, limit).await?;
     Ok(JsonBody(EventList { schema: SCHEMA, events, next: cursor::write(&name, &next) }))
 }
 
@@ -58,7 +59,7 @@ async fn subscriptions(
     HubPath(hub): HubPath,
 ) -> Result<JsonBody<SubscriptionList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let subscriptions = app.backend.subscriptions(hub).await?;
+    let subscriptions = partitions::standing(&*app.hub(&hub).await?).await?;
     Ok(JsonBody(SubscriptionList { schema: SCHEMA, subscriptions }))
 }
 
@@ -78,7 +79,8 @@ async fn dead(
     let limit = page_size(asked.limit)?;
     let name = format!("dead events of {hub} for {}", asked.subscription);
     let after = asked.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (letters, next) = app.backend.letters(hub, asked.subscription, after, limit).await?;
+    let (letters, next) =
+        partitions::letters(&*app.hub(&hub).await?, &asked.subscription, after, limit).await?;
     let next = next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(DeadLetterList { schema: SCHEMA, letters, next }))
 }
@@ -101,6 +103,6 @@ async fn resend(
         let detail = format!("the request has {} ids; the limit is {IDS_MAX}", resend.ids.len());
         return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
-    let changed = app.backend.resend(hub, resend).await?;
+    let changed = partitions::resend(&*app.hub(&hub).await?, resend).await?;
     Ok(JsonBody(Resent { schema: SCHEMA, changed }))
 }

@@ -135,20 +135,20 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
     let renamed = call.flag("restartWithNewInstanceId")?.unwrap_or(true);
     let timeout = start::timeout(&app, &call)?;
-    let Some(like) = app.backend.start_like(call.hub(), id.clone()).await? else {
+    let Some(like) = app.api.start_like(call.hub(), id.clone()).await? else {
         // Durable Functions returns 400 for an unknown instance on this operation only.
         return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
     };
-    let execution = app.backend.fresh_id();
+    let execution = app.api.fresh_id();
     let (target, command) = if renamed {
-        let target = parse_id(&app.backend.fresh_instance_id())?;
+        let target = parse_id(&app.node()?.new_instance_id())?;
         let instance = target.as_str().to_owned();
         (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
     } else {
         let instance = id.as_str().to_owned();
         (id, Command::Restart(Restart { instance, request: None, execution }))
     };
-    match app.backend.ask(call.hub(), target.clone(), command).await? {
+    match app.api.ask(call.hub(), target.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
         _ => Ok(start::waited(&app, &call, target, timeout).await),
     }
@@ -172,7 +172,7 @@ async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused
 
 async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
-    match app.backend.ask(call.hub(), id.clone(), command).await? {
+    match app.api.ask(call.hub(), id.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
         // The instance is already in that state, or has finished.
         Reply::Unchanged => require_unfinished(app, call, &id).await.map(|()| StatusCode::ACCEPTED),
@@ -181,7 +181,7 @@ async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> R
 }
 
 async fn found(app: &App, call: &Call, id: &InstanceId) -> Result<Instance, Refused> {
-    Ok(app.backend.instance(call.hub(), id.clone()).await?.ok_or_else(|| not_found(id))?)
+    Ok(app.api.instance(call.hub(), id.clone()).await?.ok_or_else(|| not_found(id))?)
 }
 
 /// 404 where there is no such instance, 410 where it has finished.

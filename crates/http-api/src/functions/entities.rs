@@ -108,7 +108,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
     let name = format!("functions entities of {hub}: {filter:?}");
     let token = call.headers.get(CONTINUATION).and_then(|token| token.to_str().ok()).unwrap_or("");
     let after = if token.is_empty() { None } else { Some(cursor::read(&name, token)?) };
-    let page = app.backend.entities(hub, filter, after, limit).await?;
+    let page = app.api.entities(hub, filter, after, limit).await?;
     let shown: Vec<EntityStatus> = page.entities.into_iter().map(EntityStatus::of).collect();
     let mut response = JsonBody(shown).into_response();
     if let Some(place) = page.next {
@@ -128,7 +128,7 @@ async fn listed(app: &App, call: &Call, prefix: String) -> Result<Response, Refu
 async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let (hub, id) = (call.hub(), entity(&call)?);
     app.allow(Action::Read, Resource::Instance(&hub, id.as_instance()))?;
-    let state = app.backend.entity(hub, id.clone()).await?.and_then(|entity| entity.state);
+    let state = app.api.entity(hub, id.clone()).await?.and_then(|entity| entity.state);
     Ok(JsonBody(state.ok_or_else(|| not_found(&id))?).into_response())
 }
 
@@ -167,7 +167,7 @@ async fn signaled(
     let (hub, id) = (call.hub(), entity(call)?);
     app.allow(Action::Write, Resource::Instance(&hub, id.as_instance()))?;
     let command = signal_command(app, &id, operation, input, (None, None, call.trace()));
-    match app.backend.ask(hub, id.as_instance().clone(), command).await? {
+    match app.api.ask(hub, id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } => {
             Ok(StatusCode::ACCEPTED)
         }

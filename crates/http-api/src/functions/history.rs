@@ -82,7 +82,7 @@ pub(super) async fn read(
     let count = usize::try_from(found.history_events).unwrap_or(usize::MAX);
     let (mut events, mut bytes, mut after) = (Vec::new(), 0, None);
     loop {
-        let page = app.backend.history(hub.to_owned(), id.clone(), after, PAGE).await?;
+        let page = app.api.history(hub.to_owned(), id.clone(), after, PAGE).await?;
         let page = page.ok_or_else(|| not_found(id))?;
         if page.execution != found.execution {
             return Ok(None);

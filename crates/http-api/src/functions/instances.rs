@@ -14,7 +14,7 @@ use runtime::observe::codes;
 use super::call::{Call, unreadable};
 use super::payload::{InstanceStatus, runtime_status};
 use super::{Refused, history};
-use crate::backend::{Filter, StatusFilter};
+use crate::instance_filter::{Filter, StatusFilter};
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
@@ -55,10 +55,10 @@ async fn show(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let results = call.flag("showHistoryOutput")?.unwrap_or(false);
     let failures = call.flag("returnInternalServerErrorOnFailure")?.unwrap_or(false);
     for _ in 0..READS_MAX {
-        let found = app.backend.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
+        let found = app.api.instance(hub.clone(), id.clone()).await?.ok_or_else(|| not_found(&id))?;
         let history = if wants_history && found.status != Status::Pending {
             let (bulk, read) = (
-                app.backend.bulk(hub.clone()).await?,
+                app.hub(&hub).await?.bulk().clone(),
                 history::read(&app, (&hub, &id), &found, results, input_bytes),
             );
             let Some(items) = bulk.run(read).await.map_err(unavailable)?? else { continue };
@@ -110,7 +110,7 @@ async fn list(State(app): State<App>, call: Call) -> Result<Response, Refused> {
     let name = format!("functions instances of {hub}: {filter:?}");
     let token = call.headers.get(CONTINUATION).and_then(|token| token.to_str().ok()).unwrap_or("");
     let after = if token.is_empty() { None } else { Some(cursor::read(&name, token)?) };
-    let page = app.backend.instances(hub, filter, after, limit).await?;
+    let page = app.api.instances(hub, filter, after, limit).await?;
     let shown: Vec<InstanceStatus> =
         page.instances.into_iter().map(|instance| InstanceStatus::of(instance, input, None)).collect();
     let mut response = JsonBody(shown).into_response();

@@ -1,6 +1,6 @@
 //! The Durable Functions HTTP API, with its paths, payloads, headers and status codes.
 //!
-//! It shares the backend, middleware and problems of the admin API. `Refused` maps a problem to the status
+//! It shares the node, middleware and problems of the admin API. `Refused` maps a problem to the status
 //! that Durable Functions clients expect.
 
 mod actions;

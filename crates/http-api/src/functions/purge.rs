@@ -2,7 +2,6 @@
 //!
 //! A filter requires `createdTimeFrom`, so that an empty filter cannot purge everything.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Instance, Status};
@@ -20,8 +19,8 @@ use super::Refused;
 use super::call::Call;
 use super::instances::filter;
 use super::payload::PurgeResult;
-use crate::backend::StatusFilter;
 use crate::extract::parse_id;
+use crate::instance_filter::StatusFilter;
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
@@ -56,7 +55,7 @@ async fn one(State(app): State<App>, call: Call, request: Request) -> Result<Jso
     call.has_only(&["taskHub", "connection", "code"])?;
     guard::require_empty_body(request).await?;
     match purge(&app, hub.clone(), id.clone(), None).await? {
-        0 => match app.backend.instance(hub, id.clone()).await? {
+        0 => match app.api.instance(hub, id.clone()).await? {
             Some(_) => {
                 let detail = format!("instance {:?} has not finished", id.as_str());
                 let problem = Problem::new(&codes::INSTANCE_RUNNING, detail);
@@ -133,12 +132,12 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     }
     let only = PurgeFilter::from(&filter.of_partitions());
     let (mut count, mut after) = (0, None);
-    let bulk = app.backend.bulk(hub.clone()).await?;
-    let begun = app.backend.monotonic();
+    let bulk = app.hub(&hub).await?.bulk().clone();
+    let begun = app.api.monotonic();
     loop {
-        let page = app.backend.instances(hub.clone(), filter.clone(), after, AT_ONCE).await?;
+        let page = app.api.instances(hub.clone(), filter.clone(), after, AT_ONCE).await?;
         count += bulk.run(purge_page(app, &hub, &page.instances, &only)).await.map_err(unavailable)??;
-        let is_over = app.backend.monotonic().saturating_sub(begun) >= TIME_MAX;
+        let is_over = app.api.monotonic().saturating_sub(begun) >= TIME_MAX;
         match page.next {
             Some(next) if count == 0 || !is_over => after = Some(next),
             next => return Ok(PurgeResult { instances_deleted: count, is_complete: next.map(|_| false) }),
@@ -146,7 +145,12 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     }
 }
 
-async fn purge_page(app: &App, hub: &str, page: &[Instance], only: &PurgeFilter) -> Result<u32, Problem> {
+pub(super) async fn purge_page(
+    app: &App,
+    hub: &str,
+    page: &[Instance],
+    only: &PurgeFilter,
+) -> Result<u32, Problem> {
     let ids = page.iter().map(|instance| parse_id(&instance.id)).collect::<Result<Vec<_>, _>>()?;
     let counts = bulk::each(ids, |id| purge(app, hub.to_owned(), id, Some(only.clone()))).await?;
     Ok(counts.into_iter().sum())
@@ -156,7 +160,7 @@ async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>
     // A purge by filter is in the audit log, and would displace the records of purges by id.
     let caller = if only.is_none() { app.caller()?.name().to_owned() } else { String::new() };
     let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false, only, caller };
-    match Arc::clone(&app.backend).ask(hub, id.clone(), Command::Purge(command)).await? {
+    match app.api.ask(hub, id.clone(), Command::Purge(command)).await? {
         Reply::Purged { count } => Ok(count),
         // It is queued.
         Reply::Done => Ok(1),

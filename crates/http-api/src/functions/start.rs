@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<Route> {
     responses((status = 202, body = CheckStatus), (status = 200, body = serde_json::Value, description = "The output, if the instance finished within `timeout`"))
 )]
 async fn start(State(app): State<App>, call: Call, content: Content) -> Result<Response, Refused> {
-    let id = parse_id(&app.backend.fresh_instance_id())?;
+    let id = parse_id(&app.node()?.new_instance_id())?;
     begin(app, call, id, content).await
 }
 
@@ -84,7 +84,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
     let command = Command::StartOrchestration(StartOrchestration {
         instance: id.as_str().to_owned(),
         request: None,
-        execution: app.backend.fresh_id(),
+        execution: app.api.fresh_id(),
         name: call.name("name")?,
         version: call.get("version").map(|version| parse_name("version", version)).transpose()?,
         input: parse_value("the input", content.value()?)?,
@@ -93,7 +93,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
         reuse: Some(finished_ones()),
         trace: call.trace(),
     });
-    if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
+    if let Reply::Refused(refusal) = app.api.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id).into());
     }
     Ok(waited(&app, &call, id, timeout).await)

@@ -1,79 +1,85 @@
 //! Transcript tests of the Durable Functions API.
 //!
-//! `tests/functions/*.txt` hold requests (`>`) and responses (`<`). `UPDATE=1` regenerates the responses. The node is a
-//! fake (`super::super::tests::Fake`).
+//! `tests/functions/*.txt` hold requests (`>`) and responses (`<`). `UPDATE=1` regenerates the responses. Every request
+//! sees the state of [`populated`]. Times and generated ids are replaced with fixed ones.
 
 use std::fmt::Write as _;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
-use api::{Failure, HistoryEvent, Instance, Status};
+use api::{Instance, Status};
 use axum::body::Body;
-use engine::event::EventKind;
+use engine::event::{ActionKind, CreateTimer};
 use engine::partition::StatusName;
-use engine::partition::command::Command;
+use engine::partition::command::{Command, PurgeFilter};
+use node::testing::cluster::{instance, until};
+use platform::Clock;
+use platform::fault::SimClock;
 use serde_json::Value;
 
 use super::description::document;
 use super::*;
-use crate::convert::stored_json;
-use crate::entities::tests::entity;
-use crate::tests::{Api, Fake, Reached, instance, request};
+use crate::tests::{Api, Reached, request, worker};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/functions");
 /// Headers that are part of the contract.
 const HEADERS: [&str; 4] = ["content-type", "location", "retry-after", "x-ms-continuation-token"];
 
-/// One instance in each status, named after it, and a history.
-fn node() -> Fake {
-    let mut instances: std::collections::BTreeMap<String, Instance> = Status::ALL
-        .into_iter()
-        .map(|status| (status.as_str().to_owned(), with_events(status.as_str(), status, history().len())))
-        .collect();
-    for open in ["pending", "running", "suspended"] {
-        instances.get_mut(open).expect("it is there").output = None;
+/// Instances that are named after their status, and three entities.
+async fn populated() -> Api {
+    let api = Api::with(&[("pending", Status::Pending), ("running", Status::Running)]).await;
+    for (id, state) in [("@counter@", Some("0")), ("@counter@a", Some(r#"{"n":1}"#)), ("@counter@b", None)] {
+        worker::create_entity(&api, "default", id, state).await;
     }
-    let failed = instances.get_mut("failed").expect("it is there");
-    failed.output = None;
-    let cause = Failure { kind: "E".to_owned(), message: "no stock".to_owned(), ..Failure::default() };
-    failed.failure = Some(cause);
-    let entities = vec![entity("", Some("0")), entity("a", Some("{\"n\":1}")), entity("b", None)];
-    Fake::natural(instances, history()).with_entities(entities)
+    let (hub, id) = (&*api.hub("default").await, "completed");
+    worker::create(hub, id, Status::Pending).await;
+    let mut activities = worker::schedule(hub, id, &["Reserve", "Charge", "Ship"]).await;
+    api.post(&format!("{BASE}/instances/{id}/raiseEvent/approved"), true.into()).await;
+    worker::apply(hub, id, Command::CompleteActivity(activities.remove(1))).await;
+    worker::turn(hub, id, vec![timer(&api, Duration::ZERO)]).await;
+    worker::turn(hub, id, Vec::new()).await;
+    worker::apply(hub, id, worker::succeed(activities.remove(0), "[1]")).await;
+    worker::finish(hub, id, Status::Completed).await;
+    for status in Status::ALL.into_iter().filter(|status| *status != Status::Completed) {
+        worker::create(hub, status.as_str(), status).await;
+    }
+    api
 }
 
-fn with_events(id: &str, status: Status, count: usize) -> Instance {
-    Instance { history_events: count.try_into().expect("it fits"), ..instance(id, status) }
+fn timer(api: &Api, delay: Duration) -> ActionKind {
+    ActionKind::CreateTimer(CreateTimer { fire_at: Some(api.app.api.wall().plus(delay).into()) })
 }
 
-fn history() -> Vec<HistoryEvent> {
-    let at = |second: u64| format!("2026-01-01T00:00:{second:02}.000000Z");
-    let event = |number: u64, kind: &str, task| HistoryEvent {
-        number,
-        at: at(number),
-        kind: kind.to_owned(),
-        task,
-        ..HistoryEvent::default()
+/// Sends a request. If it starts `completed` or `failed` again, the new execution ends as its id says.
+async fn send_with_worker(api: &Api, request: http::Request<Body>) -> Reached {
+    let hub = api.hub("default").await;
+    let finish = |status: Status| worker::finish(&hub, status.as_str(), status);
+    let work = async { tokio::join!(finish(Status::Completed), finish(Status::Failed)) };
+    tokio::select! {
+        response = api.send(request) => response,
+        _ = Box::pin(work) => panic!("one request restarted both"),
+    }
+}
+
+/// The response with midnight for every time of day, and a fixed id for a generated one.
+fn normalized(response: &Reached) -> String {
+    let mut text = String::new();
+    tell(&mut text, response);
+    let body: Value = serde_json::from_str(&response.text).unwrap_or_default();
+    if let Some(id) = body["id"].as_str().filter(|id| id.len() == 32) {
+        text = text.replace(id, "0123456789abcdef0123456789abcdef");
+    }
+    let midnight = |part: &str| match part.split_once("2026-01-01T") {
+        Some(("", time)) => format!("2026-01-01T{}", time.replace(|it: char| it.is_ascii_digit(), "0")),
+        Some(_) | None => part.to_owned(),
     };
-    let named = |event: HistoryEvent, name: &str| HistoryEvent { name: Some(name.to_owned()), ..event };
-    let valued = |event: HistoryEvent, value: &str| HistoryEvent { value: Some(stored_json(value)), ..event };
-    let failure = Failure { kind: "E".to_owned(), message: "no stock".to_owned(), ..Failure::default() };
-    vec![
-        event(1, "OrchestratorStarted", None),
-        valued(named(event(2, "ExecutionStarted", None), "Order"), "{}"),
-        named(event(3, "TaskScheduled", Some(1)), "Reserve"),
-        named(event(4, "TaskScheduled", Some(2)), "Charge"),
-        named(event(5, "TaskScheduled", Some(3)), "Ship"),
-        HistoryEvent { fire_at: Some(at(9)), ..event(6, "TimerCreated", Some(4)) },
-        valued(named(event(7, "EventRaised", None), "approved"), "true"),
-        HistoryEvent { failure: Some(failure), ..event(8, "TaskFailed", Some(2)) },
-        HistoryEvent { fire_at: Some(at(9)), ..event(9, "TimerFired", Some(4)) },
-        valued(event(10, "TaskCompleted", Some(1)), "[1]"),
-        valued(event(11, "ExecutionCompleted", None), "\"done\""),
-    ]
+    text.split_inclusive('"').map(midnight).collect()
 }
 
 /// Sends a transcript's requests, and returns it with the actual responses.
 async fn played(transcript: &str) -> String {
-    let api = Api::new(node());
+    let mut api = populated().await;
     let mut told = String::new();
     for block in transcript.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
         let sent: Vec<&str> = block.lines().filter(|line| !line.starts_with('<')).collect();
@@ -81,12 +87,31 @@ async fn played(transcript: &str) -> String {
         told.push_str(&sent.join("\n"));
         told.push('\n');
         if let Some((line, rest)) = said.split_first() {
-            let reached = api.send(parsed(line, rest)).await;
-            tell(&mut told, &reached);
+            let response = send_with_worker(&api, parsed(line, rest)).await;
+            told.push_str(&normalized(&response));
+            if response.status.is_success() && !line.starts_with("GET") {
+                api = populated().await;
+            }
         }
         told.push('\n');
     }
     told
+}
+
+/// Every instance of the default hub, with its status and number of unprocessed events.
+async fn snapshot(api: &Api) -> String {
+    let all = partition::query::Instances { filter: Default::default(), after: None, limit: 100 };
+    let page = api.hub("default").await.query(engine::id::PartitionId(0), all).await.unwrap();
+    assert_eq!(page.instances.len(), Status::ALL.len());
+    format!("{page:?}")
+}
+
+/// Reads the history of `a` in `orders` as of an earlier read of its status, which `edit` describes.
+async fn history_as_of(api: &Api, edit: impl FnOnce(&mut Instance)) -> Result<Option<Value>, StatusCode> {
+    let mut found = api.app.api.instance("orders".to_owned(), instance("a")).await.unwrap().unwrap();
+    edit(&mut found);
+    let items = history::read(&api.app, ("orders", &instance("a")), &found, false, 0).await;
+    Ok(items.map_err(|refused| refused.0.status())?.map(|items| serde_json::json!(items)))
 }
 
 fn parsed(line: &str, rest: &[&str]) -> http::Request<Body> {
@@ -132,59 +157,56 @@ async fn check(name: &str) {
     assert_eq!(before, after, "{name}: read the difference; UPDATE=1 writes it");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn starting_is_answered_as_durable_functions_does() {
     check("start.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_is_answered_as_durable_functions_does() {
     check("status.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_are_answered_as_durable_functions_does() {
     check("list.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn actions_are_answered_as_durable_functions_does() {
     check("actions.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn purges_are_answered_as_durable_functions_does() {
     check("purge.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entities_are_answered_as_durable_functions_does() {
     check("entities.txt").await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_reaches_the_empty_key_as_the_client_libraries_spell_it() {
-    let api = Api::new(node());
+    let api = Api::start().await;
     assert_eq!(api.send(parsed("POST /entities/Counter?op=add", &[])).await.status, 405);
     assert_eq!(api.send(parsed("POST /entities/Counter/?op=add", &[])).await.status, 202);
-    let asked = api.asked();
-    assert!(matches!(asked.as_slice(), [Command::SignalEntity(it)] if it.entity == "@counter@"), "{asked:?}");
+    assert_eq!(api.get("/api/v1/hubs/default/entities/@counter@").await.json()["backlog"], 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signal_is_part_of_its_requests_trace() {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-    let api = Api::new(node());
+    let api = Api::start().await;
     api.send(parsed("POST /entities/Counter/a?op=add", &[format!("traceparent: {PARENT}").as_str()])).await;
-    let asked = api.asked();
-    let [Command::SignalEntity(signal)] = asked.as_slice() else { panic!("not one signal: {asked:?}") };
-    let Some(EventKind::EntityOperationSignaled(signal)) = &signal.event.kind else { panic!("{signal:?}") };
-    assert_eq!(signal.trace.as_ref().map(|trace| trace.trace_parent.as_str()), Some(PARENT));
+    let batch = format!("{:?}", worker::take(&*api.hub("default").await, "@counter@a", 1).await);
+    assert!(batch.contains(PARENT), "{batch}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn openapi_document_matches_the_routes() {
-    let api = Api::new(node());
+    let api = Api::start().await;
     let document: Value = serde_json::from_str(document()).expect("the description is JSON");
     let described = document["paths"].as_object().expect("there are paths");
     assert!(TABLE.permits.iter().all(|(_, path, _)| described.contains_key(path)));
@@ -199,8 +221,10 @@ async fn openapi_document_matches_the_routes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
+    let api = populated().await;
+    let before = snapshot(&api).await;
     for filter in [
         "createdTimeTo=",
         "createdTimeUntil=2001-01-01",
@@ -210,107 +234,159 @@ async fn a_purge_with_a_filter_that_is_empty_or_misspelt_removes_nothing() {
         "createdTimeFrom=2030-01-01",
         "createdTimeTo=2001-01-01T00:00:00%5BAsia/Tokyo%5D",
     ] {
-        let api = Api::new(node());
         let path = format!("/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&{filter}");
         assert_eq!(api.plain("DELETE", &path).await.status, 400, "{filter}");
-        assert!(api.asked().is_empty(), "{filter}");
+        assert_eq!(snapshot(&api).await, before, "{filter}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn misspelt_hub_parameter_destroys_nothing_in_the_default_hub() {
+    let api = populated().await;
+    let before = snapshot(&api).await;
     for (method, rest) in [
-        ("DELETE", "a?task_hub=orders"),
-        ("DELETE", "a?taskHub="),
-        ("POST", "a/terminate?taskHub="),
-        ("POST", "a/terminate?task_hub=orders"),
-        ("POST", "a/suspend?taskHub=default&taskHub=orders"),
+        ("DELETE", "completed?task_hub=orders"),
+        ("DELETE", "completed?taskHub="),
+        ("POST", "running/terminate?taskHub="),
+        ("POST", "running/terminate?task_hub=orders"),
+        ("POST", "running/suspend?taskHub=default&taskHub=orders"),
     ] {
-        let api = Api::new(node());
         let path = format!("/runtime/webhooks/durabletask/instances/{rest}");
         assert_eq!(api.plain(method, &path).await.status, 400, "{rest}");
-        assert!(api.asked().is_empty(), "{rest}");
+        assert_eq!(snapshot(&api).await, before, "{rest}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_history_is_shown_whole_up_to_its_limit() {
-    for (count, status) in [(history::EVENTS_MAX, 200), (history::EVENTS_MAX + 1, 413)] {
-        let instances = [("a".to_owned(), with_events("a", Status::Completed, count))].into();
-        let api = Api::new(Fake::natural(instances, vec![history().swap_remove(6); count]));
-        let shown = api.get("/runtime/webhooks/durabletask/instances/a?showHistory=true").await;
-        assert_eq!(shown.status, status, "{count} events");
+    let api = Api::with(&[("a", Status::Pending)]).await;
+    let timers = vec![timer(&api, Duration::from_secs(86_400)); history::EVENTS_MAX];
+    worker::turn(&*api.hub("orders").await, "a", timers).await;
+    for (count, error) in
+        [(history::EVENTS_MAX, None), (history::EVENTS_MAX + 1, Some(StatusCode::PAYLOAD_TOO_LARGE))]
+    {
+        assert_eq!(history_as_of(&api, |found| found.history_events = count as u64).await.err(), error);
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_in_a_history_count_towards_its_limit_only_where_they_are_shown() {
-    let half = Some(stored_json(&format!("{:?}", "x".repeat(history::BYTES_MAX / 2 - 2))));
-    let event = HistoryEvent { kind: "TaskCompleted".to_owned(), value: half, ..history().swap_remove(0) };
-    for (count, shows, status) in [(2, true, 200), (3, true, 413), (3, false, 200)] {
-        let instances = [("a".to_owned(), with_events("a", Status::Completed, count))].into();
-        let api = Api::new(Fake::natural(instances, vec![event.clone(); count]));
-        let path =
-            format!("/runtime/webhooks/durabletask/instances/a?showHistory=true&showHistoryOutput={shows}");
-        assert_eq!(api.get(&path).await.status, status, "{count} results");
+    let api = Api::with(&[("a", Status::Pending)]).await;
+    let (hub, quarter) = (api.hub("orders").await, format!("\"{}\"", "x".repeat(history::BYTES_MAX / 4 - 2)));
+    let status = async |shows: bool| {
+        api.get(&format!("{BASE}/instances/a?taskHub=orders&showHistory=true&showHistoryOutput={shows}"))
+            .await
+            .status
+            .as_u16()
+    };
+    let mut activities = worker::schedule(&hub, "a", &["Fetch"; 5]).await;
+    let mut complete = async |result| {
+        worker::apply(&hub, "a", worker::succeed(activities.remove(0), result)).await;
+        worker::turn(&hub, "a", Vec::new()).await;
+    };
+    for _ in 0..4 {
+        complete(quarter.as_str()).await;
     }
+    assert_eq!(status(true).await, 202);
+    complete("1").await;
+    assert_eq!((status(true).await, status(false).await), (413, 202));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_and_history_are_consistent() {
-    // By the time their history is read, one has finished and the other has a new execution.
-    let ends = with_events("a", Status::Running, 3);
-    let begins = Instance { execution: "e0".to_owned(), ..instance("b", Status::Failed) };
-    let api = Api::new(Fake::natural([("a".to_owned(), ends), ("b".to_owned(), begins)].into(), history()));
-    let shown = api.get("/runtime/webhooks/durabletask/instances/a?showHistory=true").await.json();
-    let events = shown["historyEvents"].as_array().expect("there is a history");
-    let kinds: Vec<&str> = events.iter().filter_map(|event| event["EventType"].as_str()).collect();
-    assert_eq!(kinds, ["ExecutionStarted", "TaskScheduled"], "{shown}");
-    let shown = api.get("/runtime/webhooks/durabletask/instances/b?showHistory=true").await;
-    assert_eq!(shown.status, 503, "{}", shown.text);
+    let api = Api::with(&[("a", Status::Completed)]).await;
+    let running = history_as_of(&api, |found| found.history_events = 2).await.unwrap().unwrap();
+    assert_eq!((&running[0]["EventType"], &running[1]), (&"ExecutionStarted".into(), &Value::Null));
+    assert_eq!(history_as_of(&api, |found| found.execution = "earlier".to_owned()).await, Ok(None));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_result_has_the_time_of_its_scheduling_event() {
+    let api = populated().await;
+    let stored = api
+        .app
+        .api
+        .history("default".to_owned(), instance("completed"), None, 100)
+        .await
+        .unwrap()
+        .unwrap()
+        .events;
+    let at = |kind: &str| stored.iter().find(|event| event.kind == kind).unwrap().at.as_str();
+    let shown = api.get(&format!("{BASE}/instances/completed?showHistory=true")).await.json();
+    let result = shown["historyEvents"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["EventType"] == "TaskCompleted")
+        .unwrap();
+    assert_eq!([&result["ScheduledTime"], &result["Timestamp"]], [at("TaskScheduled"), at("TaskCompleted")]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reading_a_mutating_path_changes_nothing() {
-    let api = Api::new(node());
+    let api = populated().await;
+    let before = snapshot(&api).await;
     for path in ["orchestrators/Order", "instances/running/terminate", "instances/running/raiseEvent/go"] {
         assert_eq!(api.plain("GET", &format!("{BASE}/{path}")).await.status, StatusCode::METHOD_NOT_ALLOWED);
     }
-    assert!(api.asked().is_empty());
+    assert_eq!(snapshot(&api).await, before);
 }
 
-#[tokio::test]
-async fn a_purge_by_filter_gives_its_filter_to_the_partition() {
-    let api = Api::new(node());
-    let path = "/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01&runtimeStatus=Failed";
-    assert_eq!(api.plain("DELETE", path).await.status, 200);
-    let asked = api.asked();
-    let [Command::Purge(purge)] = asked.as_slice() else { panic!("not one purge: {asked:?}") };
-    let only = purge.only.as_ref().expect("a filter");
-    assert_eq!(only.statuses, [StatusName::Failed.wire()]);
-    assert!(only.created_from.is_some() && only.created_to.is_none());
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_spares_a_listed_instance_that_no_longer_matches() {
+    let api = Api::with(&[("a", Status::Failed), ("b", Status::Completed)]).await;
+    let listed =
+        api.app.api.instances("orders".to_owned(), Default::default(), None, 9).await.unwrap().instances;
+    let only = PurgeFilter { statuses: vec![StatusName::Failed.wire()], ..Default::default() };
+    assert_eq!(purge::purge_page(&api.app, "orders", &listed, &only).await.unwrap(), 1);
+    assert_eq!(api.instances("orders").await[0]["id"], "b");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_log_records_why_a_filtered_purge_failed() {
-    let api = Api::new(Fake::without("patience"));
-    let path = "/runtime/webhooks/durabletask/instances?createdTimeFrom=2000-01-01";
-    assert!(api.plain("DELETE", path).await.status.is_server_error());
-    let noted = api.noted();
-    assert!(noted.contains("purge-broke-off") && noted.contains("it stops"), "{noted}");
+    let api = Api::start().await;
+    api.plain("DELETE", "/api/v1/hubs/orders").await;
+    let failed =
+        api.plain("DELETE", &format!("{BASE}/instances?taskHub=orders&createdTimeFrom=2000-01-01")).await;
+    assert!(!failed.status.is_success());
+    let log = api.audit_log().await;
+    assert!(log.split_once("purge-broke-off").is_some_and(|(_, rest)| rest.contains("deleted")), "{log}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_wait_after_a_start_returns_the_instances_location() {
-    let api = Api::new(Fake::without("patience"));
-    let started = api.plain("POST", "/runtime/webhooks/durabletask/orchestrators/Pay/p1?timeout=30").await;
+    let api = Api::start().await;
+    let delete = async {
+        until(async || api.instances("orders").await.len() == 1).await;
+        api.plain("DELETE", "/api/v1/hubs/orders").await
+    };
+    let path = format!("{BASE}/orchestrators/Pay/p1?taskHub=orders&timeout=60");
+    let (started, _) = tokio::join!(api.plain("POST", &path), delete);
     assert_eq!((started.status.as_u16(), &started.json()["id"]), (202, &"p1".into()), "{}", started.text);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_that_runs_out_of_time_is_marked_incomplete() {
-    let instances = (0..70).map(|id: u8| (id.to_string(), instance(&id.to_string(), Status::Completed)));
-    let api = Api::new(Fake::natural(instances.collect(), Vec::new()).slow());
+    /// A minute passes between any two readings.
+    #[derive(Debug)]
+    struct Racing(SimClock);
+
+    impl Clock for Racing {
+        fn wall(&self) -> Duration {
+            self.0.wall()
+        }
+
+        fn monotonic(&self) -> Duration {
+            self.0.advance(Duration::from_secs(60));
+            self.0.monotonic()
+        }
+    }
+
+    let owner = Api::start().await;
+    for id in 0..70 {
+        worker::create(&*owner.hub("default").await, &id.to_string(), Status::Terminated).await;
+    }
+    let api = Api::of(&owner.node, Arc::new(Racing(SimClock::new(Duration::ZERO))));
     let purged = api.plain("DELETE", &format!("{BASE}/instances?createdTimeFrom=2000-01-01")).await;
     assert_eq!(purged.text, r#"{"instancesDeleted":64,"isComplete":false}"#);
 }

@@ -24,12 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs the preflight checks and, unless it is a dry run, moves the lease.
 pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Result<LeaseMoved, Problem> {
-    let status = app.backend.sight_of_lease(hub.to_owned()).await?;
+    let status = app.api.sight_of_lease(hub.to_owned()).await?;
     let (cause, target) = handover::choose_target(&status, hub, &new)?;
     let to = match target {
         handover::Target::Site(site) => Some(site),
         handover::Target::BestOf(sites) => {
-            app.backend.first_with_workers(hub.to_owned(), sites, status.lease.app.clone()).await?
+            app.api.first_with_workers(hub.to_owned(), sites, status.lease.app.clone()).await?
         }
     };
     let Some(to) = to else {
@@ -42,9 +42,9 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
     let mut found = handover::check_site_eligible(&status, party);
     // Skip querying the partitions if the move is already blocked or is forced.
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
-        let prospect = app.backend.prospect(hub.to_owned(), (to.clone(), app_after.clone())).await?;
+        let prospect = app.api.prospect(hub.to_owned(), (to.clone(), app_after.clone())).await?;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
-        let (_, changes) = app.backend.lease_and_changes(HubId(status.lease.hub)).await?;
+        let (_, changes) = app.node()?.lease_and_changes(HubId(status.lease.hub)).await?;
         Some(convert::prospect(&prospect, &changes))
     } else {
         None
@@ -83,7 +83,7 @@ pub(super) async fn move_lease(app: &App, hub: &str, new: NewLeaseMove) -> Resul
         to,
         cause: cause.into(),
         by: requester(app, new.by)?,
-        operation: app.backend.fresh_id(),
+        operation: app.api.fresh_id(),
         seconds_max: new.seconds_max.unwrap_or(SECONDS_MAX),
         epoch_known: 0,
         reason: handover::reason(&status, new.mode).into(),
@@ -138,7 +138,7 @@ async fn execute(app: &App, command: MoveLease) -> Result<(Lease, Option<LeaseCh
 
 async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, LeaseChange), Problem> {
     loop {
-        let (lease, changes) = app.backend.lease_and_changes(hub).await?;
+        let (lease, changes) = app.node()?.lease_and_changes(hub).await?;
         // Trust the lease rather than the receipt: it is read first and may predate the receipt.
         if lease.moving.as_ref().is_none_or(|moving| moving.operation != operation) {
             if let Some(receipt) = changes.into_iter().rfind(|change| change.operation == operation) {
@@ -156,7 +156,7 @@ async fn until_ended(app: &App, hub: HubId, operation: &str) -> Result<(Lease, L
 
 /// Aborts a move. The lease returns to its owner.
 pub(super) async fn abort(app: &App, hub: &str, by: String) -> Result<Lease, Problem> {
-    let LeaseStatus { lease, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
+    let LeaseStatus { lease, .. } = app.api.sight_of_lease(hub.to_owned()).await?;
     if lease.moving.is_none() {
         let detail = format!("{hub} has no move in progress: its owner is {}", describe_owner(lease.party()));
         return Err(Problem::new(&codes::LEASE_CANNOT_MOVE, detail));
@@ -174,7 +174,7 @@ pub(super) async fn abort(app: &App, hub: &str, by: String) -> Result<Lease, Pro
 
 /// Proposes a lease command, audited under the caller's name.
 pub(super) async fn change(app: &App, command: Command) -> Result<Lease, Problem> {
-    app.backend.change_lease(audited(app.caller()?.name(), command)).await
+    app.api.change_lease(audited(app.caller()?.name(), command)).await
 }
 
 /// Moves a hub to this node's site and waits for completion.
@@ -197,7 +197,7 @@ pub(crate) async fn take_over(app: &App, hub: &str, by: &str) -> Result<(), Prob
 /// Waits for a move to this node's site. Returns whether the site then owns the hub.
 async fn arrives(app: &App, hub: &str) -> Result<bool, Problem> {
     loop {
-        let LeaseStatus { lease, here, .. } = app.backend.sight_of_lease(hub.to_owned()).await?;
+        let LeaseStatus { lease, here, .. } = app.api.sight_of_lease(hub.to_owned()).await?;
         match &lease.moving {
             Some(moving) if moving.to == here => tokio::time::sleep(POLL_INTERVAL).await,
             Some(_) => return Ok(false),

@@ -5,7 +5,7 @@ mod handover;
 mod convert;
 pub(super) mod routes;
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
 
 pub(super) use convert::{changed, ownership};
 pub(super) use handover::take_over;

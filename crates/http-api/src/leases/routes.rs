@@ -53,8 +53,7 @@ async fn show(
     read_mode: ReadMode,
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (status, as_of) =
-        read_mode.read_catalog(&*app.backend, app.backend.sight_of_lease(hub.clone())).await?;
+    let (status, as_of) = read_mode.read_catalog(&app, app.api.sight_of_lease(hub.clone())).await?;
     Ok(JsonBody(HubLease { as_of, ..convert::lease(&status.lease, &hub) }))
 }
 
@@ -72,10 +71,10 @@ async fn changes(
 ) -> Result<JsonBody<LeaseReceiptList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let read = Box::pin(async {
-        let status = app.backend.sight_of_lease(hub.clone()).await?;
-        app.backend.lease_and_changes(HubId(status.lease.hub)).await
+        let status = app.api.sight_of_lease(hub.clone()).await?;
+        Ok(app.node()?.lease_and_changes(HubId(status.lease.hub)).await?)
     });
-    let ((_, changes), as_of) = read_mode.read_catalog(&*app.backend, read).await?;
+    let ((_, changes), as_of) = read_mode.read_catalog(&app, read).await?;
     let changes = changes.iter().map(convert::receipt).collect();
     Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes, as_of }))
 }
@@ -136,12 +135,12 @@ async fn policy(
     Json(new): Json<NewLeasePolicy>,
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let LeaseStatus { mut lease, layout, .. } = app.backend.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { mut lease, layout, .. } = app.api.sight_of_lease(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
     let is_dry = new.dry_run;
-    let wanted = merge_policy(lease.policy.clone(), new, app.backend.wall())?;
+    let wanted = merge_policy(lease.policy.clone(), new, app.api.wall())?;
     // A site without nodes can still be removed from the policy, but a typo must not look like success.
     if wanted == lease.policy {
         taken_back.iter().try_for_each(|site| check_site(&layout, site))?;
@@ -171,7 +170,7 @@ fn asked_by(policy: &LeasePolicy) -> Option<&str> {
 }
 
 /// Replaces the policy that was read. Retries if only the rest of the lease changed, as in an automatic move.
-async fn set_policy(
+pub(super) async fn set_policy(
     app: &App,
     layout: &Layout,
     mut read: Lease,
@@ -186,7 +185,7 @@ async fn set_policy(
             }
             told => return told,
         };
-        let (now, _) = app.backend.lease_and_changes(HubId(read.hub)).await?;
+        let (now, _) = app.node()?.lease_and_changes(HubId(read.hub)).await?;
         if now.version == read.version || now.policy != read.policy {
             return Err(refused);
         }
@@ -205,7 +204,7 @@ async fn set_policy(
 )]
 async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let lease = app.backend.sight_of_lease(hub.clone()).await?.lease;
+    let lease = app.api.sight_of_lease(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();
     let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
     let lease = handover::change(&app, Command::NoteReturn(command)).await?;

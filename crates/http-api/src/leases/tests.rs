@@ -1,173 +1,122 @@
-//! Tests lease routes against a fake three-site cluster whose moves complete immediately.
+//! Tests lease routes on a node at `west`. The tests play the lease controller, so they decide how a move ends.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
-use axum::body::Body;
 use engine::catalog::{
-    Command, Lease, LeaseCause, LeaseChange, LeaseMove, LeaseReturn, NodeView, Party, Refusal, Reply,
+    Command, GrantLease, Lease, LeaseCause, LeaseMove, MoveLease, NodeView, NoteReturn, Party,
 };
 use engine::id::NodeId;
 use node::cluster::leases::preflight::Preflight;
 use node::cluster::leases::status::LeaseStatus;
+use node::testing::cluster::until;
 use node::testing::layout::layout;
 use operations::admin::handover::{self, successors};
-use partition::dispatch::{Needed, NeededKind};
+use partition::dispatch::{Needed, NeededKind, PerKind, Worker};
 use serde_json::{Value, json};
 
-use crate::tests::{Api, Fake, request};
+use crate::tests::{Api, worker};
 
-/// The lease of `orders` and `default`, owned by the first node's site, `east`. Requests go to a node at `west`.
-#[derive(Debug)]
-pub(crate) struct Leased {
-    now: Mutex<(Lease, Vec<LeaseChange>)>,
-    /// Results of the next lease reads, to model a move that ends before the receipts are read.
-    on_its_way: Mutex<Vec<Lease>>,
-    /// The cause with which a move fails, if it does.
-    ends: Option<LeaseCause>,
-    /// The partitions' preflight result.
-    pub(crate) prospect: Preflight,
-    /// The site reported as having workers when a target is chosen.
-    pub(crate) workers_at: Option<&'static str>,
-    /// The reachable nodes.
-    up: BTreeSet<NodeId>,
-    /// The site whose node is a witness.
-    witness_at: Option<&'static str>,
+const MOVE: &str = "/api/v1/hubs/orders/lease/move";
+const POLICY: &str = "/api/v1/hubs/orders/lease/policy";
+const MAKE_PRIMARY: &str = "/runtime/webhooks/durabletask/makeprimary?taskHub=orders";
+
+/// A cluster in which `east` owns `orders` at epoch 2.
+async fn standby() -> Api {
+    let api = Api::with_three_nodes().await;
+    begin_move(&api, "east", LeaseCause::HandOver).await;
+    grant(&api).await;
+    api
 }
 
-impl Default for Leased {
-    fn default() -> Self {
-        let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), version: 1, ..Lease::default() };
-        let prospect = Preflight { has_workers: true, ..Preflight::default() };
-        Self {
-            now: Mutex::new((lease, Vec::new())),
-            on_its_way: Mutex::default(),
-            ends: None,
-            prospect,
-            workers_at: None,
-            witness_at: None,
-            up: [NodeId(1), NodeId(2)].into(),
-        }
-    }
+async fn lease_of(api: &Api) -> Lease {
+    api.node.sight_of_lease("orders").await.unwrap().unwrap().lease
 }
 
-impl Leased {
-    pub(crate) fn now(&self) -> (Lease, Vec<LeaseChange>) {
-        let (lease, changes) = self.now.lock().expect("no test panics with the lock").clone();
-        (self.on_its_way.lock().expect("no test panics with the lock").pop().unwrap_or(lease), changes)
-    }
-
-    pub(crate) fn status(&self, hub: &str) -> Option<LeaseStatus> {
-        let mut layout = layout();
-        for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
-            site.clone_into(&mut node.site);
-            node.witness = self.witness_at == Some(site);
-        }
-        let up = self.up.clone();
-        ["orders", "default"].contains(&hub).then(|| LeaseStatus {
-            lease: self.now().0,
-            drained: Vec::new(),
-            layout,
-            up,
-            here: "west".to_owned(),
-        })
-    }
-
-    /// Models the catalog's reply, and a controller that completes moves immediately.
-    pub(crate) fn change(&self, command: &Command) -> Reply {
-        let Command::Audited(audited) = command else { panic!("{command:?} comes without a name") };
-        let command = audited.command.as_ref().expect("it is a command");
-        let mut now = self.now.lock().expect("no test panics with the lock");
-        let (lease, changes) = &mut *now;
-        match command {
-            Command::MoveLease(asked) if asked.cause() == LeaseCause::GivenUp => {
-                return Reply::Refused(Refusal::LeaseChanged);
-            }
-            Command::MoveLease(asked) => {
-                let moving = Some(LeaseMove { operation: asked.operation.clone(), ..LeaseMove::default() });
-                let on_its_way = Lease { moving, ..lease.clone() };
-                *self.on_its_way.lock().expect("no test panics with the lock") = vec![on_its_way];
-                let (from, epoch_before) = (lease.owner.clone(), lease.epoch);
-                let from_app = lease.app.clone();
-                lease.app = asked.app.clone().unwrap_or_else(|| from_app.clone());
-                lease.epoch += if self.ends.is_some() { 2 } else { 1 };
-                let to = if self.ends.is_some() { from.clone() } else { asked.to.clone() };
-                lease.owner.clone_from(&to);
-                changes.push(LeaseChange {
-                    epoch: lease.epoch,
-                    epoch_before,
-                    from,
-                    to,
-                    from_app,
-                    to_app: lease.app.clone(),
-                    cause: self.ends.map_or(asked.cause, i32::from),
-                    by: asked.by.clone(),
-                    operation: asked.operation.clone(),
-                    ..LeaseChange::default()
-                });
-            }
-            Command::SetLeasePolicy(asked) if asked.version != lease.version => {
-                return Reply::Refused(Refusal::LeaseChanged);
-            }
-            Command::SetLeasePolicy(asked) => lease.policy = asked.policy.clone(),
-            Command::NoteReturn(asked) => match &mut lease.returning {
-                Some(returning) => returning.approved_by.clone_from(&asked.by),
-                None => return Reply::Refused(Refusal::ReturnNotProposed),
-            },
-            other => panic!("{other:?} is no change of a lease"),
-        }
-        lease.version += 1;
-        Reply::Lease(lease.clone())
-    }
+async fn begin_move(api: &Api, to: &str, cause: LeaseCause) {
+    let Lease { hub, version, .. } = lease_of(api).await;
+    let command = MoveLease { hub, version, to: to.to_owned(), cause: cause.into(), ..MoveLease::default() };
+    api.node.change_lease(Command::MoveLease(command)).await.unwrap();
 }
 
+/// Waits for a move and completes it.
+async fn grant(api: &Api) {
+    until(async || lease_of(api).await.moving.is_some()).await;
+    let lease = lease_of(api).await;
+    let LeaseMove { epoch, to, app, .. } = lease.moving.unwrap();
+    api.commit(Command::GrantLease(GrantLease { hub: lease.hub, epoch, to, app, ..GrantLease::default() }))
+        .await;
+}
+
+/// Waits until the catalog lets a move end with this cause, and returns the hub to `east`.
+async fn turn_back(api: &Api, cause: LeaseCause) {
+    until(async || {
+        begin_move(api, "east", cause).await;
+        lease_of(api).await.moving.is_some_and(|moving| moving.to == "east")
+    })
+    .await;
+    grant(api).await;
+}
+
+/// Sends a request, and completes the move that it starts, if any.
 async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
-    let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
-    let request = request(method, path).header("content-type", "application/json").body(body);
-    let reached = api.send(request.expect("a request")).await;
-    (reached.status.as_u16(), reached.json())
+    let mut response = Box::pin(api.call(method, path, body));
+    tokio::select! {
+        biased;
+        response = &mut response => response,
+        () = Box::pin(grant(api)) => response.await,
+    }
 }
 
-#[tokio::test]
+/// Three sites, of which `east` owns the hub and `north` is unreachable.
+fn three_sites() -> LeaseStatus {
+    let mut layout = layout();
+    for (node, site) in layout.nodes.iter_mut().zip(["east", "west", "north"]) {
+        site.clone_into(&mut node.site);
+    }
+    let lease = Lease { hub: 1, epoch: 1, owner: "east".to_owned(), ..Lease::default() };
+    LeaseStatus { lease, drained: Vec::new(), layout, up: [1, 2].map(NodeId).into(), here: "west".to_owned() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handover_receipt_records_the_source_and_cause() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let body = json!({ "to": "west", "by": "ann" });
-    let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", body).await;
+    let (status, moved) = ask(&api, "POST", MOVE, body).await;
     assert_eq!((status, &moved["go"]), (200, &json!(true)), "{moved}");
     let receipt = &moved["receipt"];
     assert_eq!(
         (&receipt["from"], &receipt["to"], &receipt["by"]),
         (&json!("east"), &json!("west"), &json!("ann"))
     );
-    assert_eq!((&receipt["epoch_before"], &receipt["epoch"]), (&json!(1), &json!(2)));
+    assert_eq!((&receipt["epoch_before"], &receipt["epoch"]), (&json!(2), &json!(3)));
     let (_, lease) = ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await;
-    assert_eq!((&lease["owner"], &lease["epoch"]), (&json!("west"), &json!(2)));
+    assert_eq!((&lease["owner"], &lease["epoch"]), (&json!("west"), &json!(3)));
     assert_eq!(moved["lease"], lease, "beside the receipt is the lease as the move has left it");
     let (_, changes) = ask(&api, "GET", "/api/v1/hubs/orders/lease/changes", Value::Null).await;
-    assert_eq!(changes["changes"], json!([receipt]));
+    assert_eq!(changes["changes"].as_array().unwrap().last(), Some(receipt));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hub_is_handed_over_to_another_app_at_the_same_site() {
-    let api = Api::new(Fake::default());
+    let api = Api::with_three_nodes().await;
     let path = "/api/v1/hubs/orders/lease/move";
     let (status, moved) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
-    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("east")), "{moved}");
+    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
     assert_eq!((&moved["receipt"]["from_app"], &moved["receipt"]["to_app"]), (&Value::Null, &json!("shop")));
     let (status, problem) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
-    let detail = r#"cannot move orders to site "east", app "shop": it is at site "east", app "shop" already"#;
+    let detail = r#"cannot move orders to site "west", app "shop": it is at site "west", app "shop" already"#;
     assert_eq!(problem["detail"], detail);
-    let (_, moved) = ask(&api, "POST", path, json!({ "to": "west" })).await;
+    let (_, moved) = ask(&api, "POST", path, json!({ "to": "east", "mode": "forced" })).await;
     assert_eq!(moved["receipt"]["to_app"], "shop", "it keeps its app");
     let policy = json!({ "other_apps": "stand_by" });
-    let (_, lease) = ask(&api, "POST", "/api/v1/hubs/orders/lease/policy", policy).await;
+    let (_, lease) = ask(&api, "POST", POLICY, policy).await;
     assert_eq!((&lease["app"], &lease["other_apps"]), (&json!("shop"), &json!("stand_by")));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dry_run_reports_blockers_and_changes_nothing() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/move";
     let (status, dry) = ask(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
     assert_eq!((status, &dry["go"]), (200, &json!(false)));
@@ -182,13 +131,13 @@ async fn dry_run_reports_blockers_and_changes_nothing() {
         problem["detail"],
         r#"cannot move orders to site "south": no node is at site "south"; the cluster has site "east", site "north", site "west""#
     );
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 1);
+    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 2);
     assert_eq!(ask(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
 }
 
 #[test]
 fn replica_on_an_unreachable_node_cannot_lead_even_if_its_site_is_up() {
-    let mut status = Leased::default().status("orders").expect("it is there");
+    let mut status = three_sites();
     let to = Party { site: "north", app: "" };
     let empty = NodeView { id: NodeId(9), ..status.layout.nodes[2].clone() };
     status.layout.nodes.push(empty);
@@ -199,7 +148,7 @@ fn replica_on_an_unreachable_node_cannot_lead_even_if_its_site_is_up() {
     assert!(handover::check_site_eligible(&status, to).blockers.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn move_to_a_site_without_workers_needs_an_override() {
     let needed = |kind: NeededKind, name: &str, version: &str| Needed {
         kind: kind.into(),
@@ -208,26 +157,32 @@ async fn move_to_a_site_without_workers_needs_an_override() {
     };
     let untaken = [needed(NeededKind::Orchestration, "Order", "2"), needed(NeededKind::Activity, "Pay", "")];
     let prospect = Preflight { untaken: untaken.into(), activities: 3, ..Preflight::default() };
-    let api = Api::new(Fake::leased(Leased { prospect, ..Leased::default() }));
-    let path = "/api/v1/hubs/orders/lease/move";
-    let why = r#"no worker at site "west" handles orchestration "Order" version "2", activity "Pay""#;
-    let (_, dry) = ask(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
-    assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])), "{dry}");
+    let mut assessment = handover::Assessment::default();
+    handover::check_partitions(&prospect, "west", &mut assessment);
     assert_eq!(
-        dry["notes"][1],
-        "3 running activities will finish where they are, and their results will be accepted"
+        assessment.blockers[0].to_string(),
+        r#"no worker at west handles orchestration "Order" version "2", activity "Pay""#
     );
-    assert_eq!(dry["prospect"]["without_worker"][0], r#"orchestration "Order" version "2""#);
+    assert_eq!(
+        assessment.notes,
+        ["3 running activities will finish where they are, and their results will be accepted"]
+    );
+
+    let (api, path) = (standby().await, MOVE);
+    worker::create(&*api.hub("orders").await, "a", api::Status::Pending).await;
+    let (_, dry) = ask(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
+    assert_eq!(dry["against"], json!([r#"no worker at site "west" handles orchestration "Order""#]));
+    assert_eq!(dry["prospect"]["without_worker"][0], r#"orchestration "Order""#);
     let (status, problem) = ask(&api, "POST", path, json!({ "to": "west" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "what a dry run refuses is refused");
     let (status, moved) = ask(&api, "POST", path, json!({ "to": "west", "mode": "forced" })).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")));
-    assert!(api.noted().contains("force-lease"), "{}", api.noted());
+    assert!(api.audit_log().await.contains("force-lease"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn move_from_a_named_site_does_not_take_the_hub_from_another() {
-    let (api, path) = (Api::new(Fake::default()), "/api/v1/hubs/orders/lease/move");
+    let (api, path) = (standby().await, "/api/v1/hubs/orders/lease/move");
     let release = |from: &str| json!({ "release": true, "from": from, "mode": "forced" });
     let (status, problem) = ask(&api, "POST", path, release("north")).await;
     let why = r#"orders is not at site "north": its owner is site "east""#;
@@ -236,118 +191,116 @@ async fn move_from_a_named_site_does_not_take_the_hub_from_another() {
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hub_that_is_released_goes_to_a_site_with_workers() {
-    for (workers_at, to) in [(None, "west"), (Some("north"), "north")] {
-        let leased = Leased { workers_at, up: [1, 2, 3].map(NodeId).into(), ..Leased::default() };
-        let (api, release) = (Api::new(Fake::leased(leased)), json!({ "release": true }));
-        let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
-        assert_eq!((status, &moved["receipt"]["to"]), (200, &json!(to)), "{moved}");
-    }
+    let api = standby().await;
+    let (hub, sites) = (api.hub("orders").await, ["west", "north"].map(str::to_owned));
+    let choice = async || api.node.first_with_workers(&hub, &sites, "").await.unwrap();
+    assert_eq!(choice().await, "west");
+    let _worker = hub.connect(Worker::of_all(PerKind { turns: 1, activities: 1, batches: 1 }, "north"));
+    until(async || choice().await == "north").await;
 }
 
-#[tokio::test]
-async fn released_hub_never_goes_to_a_witness() {
-    let leased = Leased { witness_at: Some("west"), up: [1, 2, 3].map(NodeId).into(), ..Leased::default() };
-    let (api, release) = (Api::new(Fake::leased(leased)), json!({ "release": true }));
-    let (status, moved) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", release).await;
-    assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("north")), "{moved}");
+#[test]
+fn released_hub_never_goes_to_a_witness() {
+    let mut status = three_sites();
+    status.up.insert(NodeId(3));
+    status.layout.nodes[1].witness = true;
+    assert_eq!(successors(&status), ["north"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unfinished_move_is_not_reported_as_success() {
-    let leased = Leased { ends: Some(LeaseCause::Expired), ..Leased::default() };
-    let api = Api::new(Fake::leased(leased));
-    let (status, problem) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", Value::Null).await;
+    let api = standby().await;
+    let moved = api.call("POST", MOVE, json!({ "seconds_max": 1, "mode": "forced" }));
+    let ((status, problem), ()) = tokio::join!(moved, turn_back(&api, LeaseCause::Expired));
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2066")));
-    assert_eq!(problem["detail"], r#"the move timed out; the owner is site "east", epoch 3"#);
+    assert_eq!(problem["detail"], r#"the move timed out; the owner is site "east", epoch 4"#);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn makeprimary_returns_after_the_takeover_or_reports_its_blockers() {
-    let api = Api::new(Fake::default());
-    let path = |hub: &str| format!("/runtime/webhooks/durabletask/makeprimary?taskHub={hub}");
-    let reached = api.send(request("POST", &path("orders")).body(Body::empty()).expect("a request")).await;
-    assert_eq!(reached.status.as_u16(), 200);
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["owner"], "west");
-    let again = api.send(request("POST", &path("orders")).body(Body::empty()).expect("a request")).await;
-    assert_eq!(again.status.as_u16(), 200);
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 2, "it is here");
-    let leased = Leased { ends: Some(LeaseCause::GivenUp), ..Leased::default() };
-    let (status, problem) = ask(&Api::new(Fake::leased(leased)), "POST", &path("orders"), Value::Null).await;
+    let api = standby().await;
+    let ((status, problem), ()) =
+        tokio::join!(api.call("POST", MAKE_PRIMARY, Value::Null), turn_back(&api, LeaseCause::GivenUp));
     assert_eq!((status, &problem["code"]), (400, &json!("OL-2066")));
-}
-
-#[tokio::test]
-async fn makeprimary_waits_only_for_a_move_to_this_site() {
-    for (to, looks, status) in [("west", 1, 200), ("west", 3, 200), ("north", 3, 400)] {
-        let mut leased = Leased::default();
-        let now = &mut leased.now.get_mut().expect("nobody has it").0;
-        let moving = Some(LeaseMove { to: to.to_owned(), ..LeaseMove::default() });
-        leased.on_its_way = Mutex::new(vec![Lease { moving, ..now.clone() }; looks]);
-        now.owner = to.to_owned();
-        let api = Api::new(Fake::leased(leased));
-        let path = "/runtime/webhooks/durabletask/makeprimary?taskHub=orders";
-        let reached = api.send(request("POST", path).body(Body::empty()).expect("a request")).await;
-        assert_eq!(reached.status.as_u16(), status, "on its way to {to} for {looks} looks");
+    for _ in 0..2 {
+        assert_eq!(ask(&api, "POST", MAKE_PRIMARY, Value::Null).await.0, 200);
+        let lease = lease_of(&api).await;
+        assert_eq!((lease.owner.as_str(), lease.epoch), ("west", 5));
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn makeprimary_waits_only_for_a_move_to_this_site() {
+    let api = standby().await;
+    begin_move(&api, "north", LeaseCause::HandOver).await;
+    assert_eq!(api.plain("POST", MAKE_PRIMARY).await.status, 400);
+    grant(&api).await;
+    begin_move(&api, "west", LeaseCause::HandOver).await;
+    let reads = || api.node.metrics().leases.messages.get();
+    let before = reads();
+    let grant_later = async {
+        until(async || reads() >= before + 2).await;
+        grant(&api).await;
+    };
+    assert_eq!(tokio::join!(api.plain("POST", MAKE_PRIMARY), grant_later).0.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn omitted_policy_fields_are_unchanged() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
     ask(&api, "POST", path, json!({ "preferred": "west" })).await;
     let (_, lease) = ask(&api, "POST", path, json!({ "failover_paused_for": "1h" })).await;
     assert_eq!(lease["preferred"], "west");
-    assert_eq!(lease["failover_paused_until"], "1970-01-01T01:00:00.000000Z");
+    assert!(lease["failover_paused_until"].as_str().unwrap().starts_with("2026-01-01T01:"), "{lease}");
     let (_, dry) = ask(&api, "POST", path, json!({ "failover_paused_for": "0", "dry_run": true })).await;
     assert_eq!(dry["failover_paused_until"], Value::Null);
     assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1, lease);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_update_survives_a_concurrent_move_but_not_a_concurrent_update() {
-    async fn pause(meanwhile: fn(&mut Lease)) -> (u16, Value) {
-        let mut leased = Leased::default();
-        let now = &mut leased.now.get_mut().expect("nobody has it").0;
-        leased.on_its_way = Mutex::new(vec![now.clone()]);
-        meanwhile(now);
-        now.version += 1;
-        let (api, wanted) = (Api::new(Fake::leased(leased)), json!({ "failover_paused_for": "1h" }));
-        ask(&api, "POST", "/api/v1/hubs/orders/lease/policy", wanted).await
-    }
-    let (status, lease) = pause(|lease| lease.owner = "west".to_owned()).await;
-    assert_eq!((status, &lease["owner"]), (200, &json!("west")), "{lease}");
-    assert!(lease["failover_paused_until"].is_string(), "{lease}");
-    let (status, problem) = pause(|lease| lease.policy.drained.push("north".to_owned())).await;
-    assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "{problem}");
+    let api = standby().await;
+    let (read, layout) = (lease_of(&api).await, api.node.layout().await.unwrap());
+    let prefer = |site: &str| {
+        let wanted = engine::catalog::LeasePolicy { preferred: Some(site.to_owned()), ..read.policy.clone() };
+        super::routes::set_policy(&api.app, &layout, read.clone(), wanted)
+    };
+    begin_move(&api, "west", LeaseCause::HandOver).await;
+    grant(&api).await;
+    let lease = prefer("north").await.unwrap();
+    assert_eq!((lease.owner.as_str(), lease.policy.preferred.as_deref()), ("west", Some("north")));
+    assert_eq!(prefer("east").await.unwrap_err().code().id, "OL-2065");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_operations_work_in_both_ownership_modes() {
     for ownership in ["one_site", "every_site"] {
-        let api = Api::new(Fake::default());
+        let api = standby().await;
         let path = |verb: &str| format!("/api/v1/hubs/orders/lease{verb}");
         let policy = json!({ "ownership": ownership });
         assert_eq!(ask(&api, "POST", &path("/policy"), policy).await.0, 200);
-        for body in [json!({ "to": "west" }), json!({ "app": "shop" }), json!({ "to": "east", "app": "" })] {
+        for body in [
+            json!({ "to": "west" }),
+            json!({ "app": "shop" }),
+            json!({ "to": "east", "app": "", "mode": "forced" }),
+        ] {
             let (status, moved) = ask(&api, "POST", &path("/move"), body).await;
             assert_eq!(status, 200, "{ownership}: {moved}");
         }
-        assert_eq!(
-            ask(&api, "GET", &path("/changes"), Value::Null).await.1["changes"][2]["from_app"],
-            "shop"
-        );
+        let (_, list) = ask(&api, "GET", &path("/changes"), Value::Null).await;
+        assert_eq!(list["changes"].as_array().unwrap().last().unwrap()["from_app"], "shop");
         let (status, problem) = ask(&api, "DELETE", &path("/move"), Value::Null).await;
         let told = r#"orders has no move in progress: its owner is site "east""#;
         assert_eq!((status, &problem["detail"]), (409, &json!(told)));
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn activities_are_placed_by_name() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
     let wanted = json!({ "mail": "every-site", "print": "site=west" });
     ask(&api, "POST", path, json!({ "activities": wanted })).await;
@@ -357,20 +310,23 @@ async fn activities_are_placed_by_name() {
     assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failback_is_approved_in_the_callers_name_and_only_if_proposed() {
     let path = "/api/v1/hubs/orders/lease/approve";
-    let (status, problem) = ask(&Api::new(Fake::default()), "POST", path, Value::Null).await;
+    let api = standby().await;
+    let (status, problem) = ask(&api, "POST", path, Value::Null).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2078")), "{problem}");
-    let leased = Leased::default();
-    leased.now.lock().expect("nobody has it").0.returning = Some(LeaseReturn::default());
-    let (status, lease) = ask(&Api::new(Fake::leased(leased)), "POST", path, Value::Null).await;
+    let fail_back = json!({ "stable_seconds": 60, "times_a_day": 1, "approved_first": true });
+    ask(&api, "POST", POLICY, json!({ "preferred": "west", "fail_back": fail_back })).await;
+    let Lease { hub, version, .. } = lease_of(&api).await;
+    api.commit(Command::NoteReturn(NoteReturn { hub, version, ..NoteReturn::default() })).await;
+    let (status, lease) = ask(&api, "POST", path, Value::Null).await;
     assert_eq!((status, &lease["returning"]["approved_by"]), (200, &json!("local")), "{lease}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_that_was_mistyped_is_named_by_a_dry_run_and_by_a_plan() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let planned = |lease: Value| json!({ "specification": { "hubs": { "orders": { "lease": lease } } } });
     for (path, body) in [
         ("hubs/orders/lease/policy", json!({ "preferred": "wset", "dry_run": true })),
@@ -387,26 +343,26 @@ async fn a_site_that_was_mistyped_is_named_by_a_dry_run_and_by_a_plan() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let (policy, to_west) = ("/api/v1/hubs/orders/lease/policy", json!({ "to": "west", "mode": "dry_run" }));
     let (status, problem) = ask(&api, "POST", policy, json!({ "drain": "wset" })).await;
     let why = r#"no node is at site "wset"; known sites: "east", "north", "west""#;
     assert_eq!((status, &problem["detail"]), (422, &json!(why)));
     let (_, lease) = ask(&api, "POST", policy, json!({ "drain": "west" })).await;
     assert_eq!(lease["drained"], json!(["west"]));
-    let (_, dry) = ask(&api, "POST", "/api/v1/hubs/orders/lease/move", to_west.clone()).await;
+    let (_, dry) = ask(&api, "POST", MOVE, to_west.clone()).await;
     let why = r#"site "west" is drained; run `outlast lease resume west` first"#;
     assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])));
     let (_, lease) = ask(&api, "POST", policy, json!({ "resume": "west" })).await;
     assert_eq!(lease["drained"], Value::Null);
-    assert_eq!(ask(&api, "POST", "/api/v1/hubs/orders/lease/move", to_west).await.1["go"], true);
+    assert_eq!(ask(&api, "POST", MOVE, to_west).await.1["go"], true);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
-    let api = Api::new(Fake::default());
+    let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
     for site in ["west", "north"] {
         ask(&api, "POST", path, json!({ "grant": { "site": site } })).await;
@@ -428,7 +384,7 @@ async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
 
 #[test]
 fn released_hub_goes_to_a_reachable_site() {
-    let mut status = Leased::default().status("orders").expect("a hub");
+    let mut status = three_sites();
     assert_eq!(successors(&status), ["west"]);
     status.lease.policy.preferred = Some("north".to_owned());
     assert_eq!(successors(&status), ["west"], "nobody answers in the north");
@@ -440,7 +396,7 @@ fn released_hub_goes_to_a_reachable_site() {
 
 #[test]
 fn one_move_at_a_time() {
-    let mut status = Leased::default().status("orders").expect("a hub");
+    let mut status = three_sites();
     status.lease.moving = Some(LeaseMove { to: "north".to_owned(), ..LeaseMove::default() });
     assert_eq!(
         handover::check_site_eligible(&status, Party { site: "west", app: "" }).blockers,

@@ -131,7 +131,7 @@ async fn restart(
     let command = Command::Restart(Restart {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
-        execution: app.backend.fresh_id(),
+        execution: app.api.fresh_id(),
     });
     done(&app, path, command).await
 }
@@ -208,7 +208,7 @@ async fn purge(
         caller: app.caller()?.name().to_owned(),
     });
     let id = path.id.clone();
-    match app.backend.ask(path.hub.clone(), path.id, command).await? {
+    match app.api.ask(path.hub.clone(), path.id, command).await? {
         Reply::Purged { count: 0 } => Err(not_purged(&app, path.hub, id).await?),
         Reply::Purged { count } => Ok(JsonBody(Purged { schema: SCHEMA, purged: count })),
         Reply::Done | Reply::Started { .. } => Ok(JsonBody(Purged { schema: SCHEMA, purged: 1 })),
@@ -219,7 +219,7 @@ async fn purge(
 
 /// Distinguishes a missing instance from an unfinished one.
 async fn not_purged(app: &App, hub: String, id: InstanceId) -> Result<Problem, Problem> {
-    Ok(match app.backend.instance(hub, id.clone()).await? {
+    Ok(match app.api.instance(hub, id.clone()).await? {
         Some(_) => {
             Problem::new(&codes::INSTANCE_RUNNING, format!("instance {:?} has not finished", id.as_str()))
         }
@@ -230,7 +230,7 @@ async fn not_purged(app: &App, hub: String, id: InstanceId) -> Result<Problem, P
 async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
     let id = path.id.clone();
-    let changed = match app.backend.ask(path.hub, path.id, command).await? {
+    let changed = match app.api.ask(path.hub, path.id, command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused(refusal, &id)),

@@ -11,8 +11,8 @@ use operations::admin::convert::resolve_time;
 use runtime::observe::codes;
 
 use crate::App;
-use crate::backend::{Filter, StatusFilter};
 use crate::extract::{page_size, parse_name, take_parameter};
+use crate::instance_filter::{Filter, StatusFilter};
 use crate::problem::Problem;
 
 /// A validated [`InstanceQuery`].
@@ -36,7 +36,7 @@ impl FromRequestParts<App> for Selection {
             Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
         let query = InstanceQuery { tag, ..query };
         Ok(Self {
-            filter: parse_filter(&query, app.backend.wall())?,
+            filter: parse_filter(&query, app.api.wall())?,
             identity: format!("{:?}", parse_filter(&query, Timestamp::ZERO)?),
             limit: page_size(query.limit)?,
             cursor: query.cursor,

@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<HubList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(HubList { schema: SCHEMA, hubs: app.backend.hubs().await? }))
+    Ok(JsonBody(HubList { schema: SCHEMA, hubs: app.api.hubs().await? }))
 }
 
 /// Creates a task hub.
@@ -57,9 +57,9 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
     placement::check_new_hub_replicas(&new)?;
     operations::admin::lease_policy::check_app(new.app.as_deref().unwrap_or_default())?;
     if let Some(constraints) = &new.placement {
-        placement::check_new_policy(constraints, &app.backend.layout().await?)?;
+        placement::check_new_policy(constraints, &app.node()?.layout().await?)?;
     }
-    let hub = app.backend.create_hub(new, app.caller()?.name().to_owned()).await?;
+    let hub = app.api.create_hub(new, app.caller()?.name().to_owned()).await?;
     // A hub's name has only letters that need no encoding.
     let place = format!("/api/v1/hubs/{}", hub.name);
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(hub)).into_response())
@@ -79,10 +79,10 @@ async fn show(
 ) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Read, Resource::Hub(&name))?;
     if let ReadMode::Local(_) = read_mode {
-        let (found, as_of) = read_mode.read(&*app.backend, app.backend.cached_hub(name.clone())).await?;
+        let (found, as_of) = read_mode.read(&app, app.api.cached_hub(name.clone())).await?;
         return found.map(|hub| JsonBody(Hub { as_of, ..hub })).ok_or_else(|| not_found(&name));
     }
-    let found = app.backend.hubs().await?.into_iter().find(|hub| hub.name == name);
+    let found = app.api.hubs().await?.into_iter().find(|hub| hub.name == name);
     found.map(JsonBody).ok_or_else(|| not_found(&name))
 }
 
@@ -103,14 +103,14 @@ async fn delete(
     let by = app.caller()?.name().to_owned();
     if !deletion.permanent {
         app.allow(Action::Administer, Resource::Hub(&name))?;
-        return Ok(JsonBody(app.backend.delete_hub(name, by).await?).into_response());
+        return Ok(JsonBody(app.api.delete_hub(name, by).await?).into_response());
     }
     app.allow(Action::Recover, Resource::Hub(&name))?;
     if deletion.confirm.as_deref() != Some(name.as_str()) {
         let detail = format!("to remove {name:?} permanently, repeat its name as confirm={name}");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
-    app.backend.remove_hub(name, by).await?;
+    Box::pin(app.node()?.remove_hub(&name, &by)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -123,7 +123,7 @@ async fn delete(
 )]
 async fn undelete(State(app): State<App>, HubPath(name): HubPath) -> Result<JsonBody<Hub>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&name))?;
-    app.backend.undelete_hub(name, app.caller()?.name().to_owned()).await.map(JsonBody)
+    app.api.undelete_hub(name, app.caller()?.name().to_owned()).await.map(JsonBody)
 }
 
 fn not_found(name: &str) -> Problem {

@@ -66,15 +66,16 @@ async fn start(
     repeat: IdempotencyKey,
     Json(new): Json<NewInstance>,
 ) -> Result<Response, Problem> {
+    let node = app.node()?;
     let id = match &new.id {
         Some(id) => parse_new_id(id)?,
-        None => parse_id(&minted_id(&app, &hub, repeat.key.as_deref()))?,
+        None => parse_id(&minted_id(node, &hub, repeat.key.as_deref()))?,
     };
     app.allow(Action::Write, Resource::Instance(&hub, &id))?;
     // The path lacks the instance ID, so scope the key to the instance explicitly.
     let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
     let command = start_command(&app, &id, new, request)?;
-    if let Reply::Refused(refusal) = app.backend.ask(hub.clone(), id.clone(), command).await? {
+    if let Reply::Refused(refusal) = app.api.ask(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id));
     }
     let place = id_parameter::instance_url(&hub, id.as_str());
@@ -83,10 +84,10 @@ async fn start(
 }
 
 /// A retry must reach the same partition, so the ID depends only on the hub and key.
-fn minted_id(app: &App, hub: &str, key: Option<&str>) -> String {
+fn minted_id(node: &node::Node, hub: &str, key: Option<&str>) -> String {
     match key {
         Some(key) => blake3::hash(format!("{hub}\n{key}").as_bytes()).to_hex().chars().take(32).collect(),
-        None => app.backend.fresh_instance_id(),
+        None => node.new_instance_id(),
     }
 }
 
@@ -97,11 +98,11 @@ fn start_command(
     request: Option<RequestId>,
 ) -> Result<Command, Problem> {
     let version = new.version.filter(|version| !version.is_empty());
-    let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.backend.wall())).transpose()?;
+    let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.api.wall())).transpose()?;
     Ok(Command::StartOrchestration(StartOrchestration {
         instance: id.as_str().to_owned(),
         request,
-        execution: app.backend.fresh_id(),
+        execution: app.api.fresh_id(),
         name: parse_name("name", &new.name)?,
         version: version.map(|version| parse_name("version", &version)).transpose()?,
         input: parse_value("input", new.input)?,
@@ -143,8 +144,7 @@ async fn list(
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let name = format!("instances of {hub}: {identity}");
     let after = cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let (page, as_of) =
-        read_mode.read(&*app.backend, app.backend.instances(hub, filter, after, limit)).await?;
+    let (page, as_of) = read_mode.read(&app, app.api.instances(hub, filter, after, limit)).await?;
     let next = page.next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(InstanceList { schema: SCHEMA, instances: page.instances, as_of, next }))
 }
@@ -165,8 +165,7 @@ async fn show(
     read_mode: ReadMode,
 ) -> Result<JsonBody<Instance>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
-    let (found, as_of) =
-        read_mode.read(&*app.backend, app.backend.instance(path.hub, path.id.clone())).await?;
+    let (found, as_of) = read_mode.read(&app, app.api.instance(path.hub, path.id.clone())).await?;
     found.map(|instance| JsonBody(Instance { as_of, ..instance })).ok_or_else(|| not_found(&path.id))
 }
 
@@ -215,8 +214,8 @@ async fn history(
     let place = place.as_deref().and_then(|place| place.split_once(' '));
     let (execution, after) =
         (place.map(|(execution, _)| execution), place.map(|(_, after)| after.to_owned()));
-    let read = app.backend.history(path.hub, path.id.clone(), after, limit);
-    let (found, as_of) = read_mode.read(&*app.backend, read).await?;
+    let read = app.api.history(path.hub, path.id.clone(), after, limit);
+    let (found, as_of) = read_mode.read(&app, read).await?;
     let mut page = found.ok_or_else(|| not_found(&path.id))?;
     page.as_of = as_of;
     if execution.is_some_and(|execution| execution != page.execution) {

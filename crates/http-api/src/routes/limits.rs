@@ -56,7 +56,7 @@ async fn set(
 }
 
 async fn active_hub(app: &App, name: String) -> Result<HubView, Problem> {
-    let layout = app.backend.layout().await?;
+    let layout = app.node()?.layout().await?;
     let hub = find_hub(&layout, &name)?;
     if hub.deleted.is_some() { Err(HubError::Deleted(name).into()) } else { Ok(hub.clone()) }
 }

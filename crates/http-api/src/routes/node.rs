@@ -46,8 +46,8 @@ async fn healthz() -> &'static str {
     responses((status = 200, body = String, content_type = "text/plain"))
 )]
 async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
-    match (app.backend.is_ready(), app.backend.serves()) {
-        (true, true) if app.backend.has_halted() => {
+    match (app.api.is_ready(), app.api.serves()) {
+        (true, true) if app.api.has_halted() => {
             Err(Problem::new(&codes::LOG_POISONED, "the node's write-ahead log has failed"))
         }
         (true, true) => Ok("ready\n"),
@@ -83,10 +83,8 @@ async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'s
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     // A scrape of a node that is not ready still gets everything else.
-    if app.backend.is_ready()
-        && let Ok(status) = app.backend.status().await
-    {
-        set_instances(&app, &status);
+    if app.api.is_ready() {
+        set_instances(&app, &app.api.status().await);
     }
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
     Ok(if accepted.contains("application/openmetrics-text") {
@@ -122,7 +120,7 @@ fn set_instances(app: &App, status: &NodeStatus) {
 )]
 async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    app.backend.status().await.map(JsonBody)
+    Ok(JsonBody(app.api.status().await))
 }
 
 /// Returns this OpenAPI document.
@@ -160,46 +158,63 @@ async fn explain(code: Option<Path<String>>) -> Result<String, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use engine::partition::command::{Command, MarkStuck};
     use http::StatusCode;
+    use node::testing::cluster::until;
 
     use super::Status;
-    use crate::tests::{Api, Fake};
+    use crate::tests::{Api, worker};
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn readiness_reflects_the_node_and_health_the_process() {
-        for (lacks, code) in [("data", "OL-4004"), ("seeds", "OL-4009"), ("log", "OL-S001")] {
-            let api = Api::new(Fake::without(lacks));
+        let api = Api::start().await;
+        assert_eq!(api.get("/readyz").await.status, StatusCode::OK);
+        let check_unready = async |code| {
             assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
-            let reached = api.get("/readyz").await;
-            let said = (reached.status, reached.code());
-            assert_eq!(said, (StatusCode::SERVICE_UNAVAILABLE, Some(code.to_owned())));
-        }
-        assert_eq!(Api::with(&[]).get("/readyz").await.status, StatusCode::OK);
+            let ready = api.get("/readyz").await;
+            assert_eq!(
+                (ready.status, ready.code().as_deref()),
+                (StatusCode::SERVICE_UNAVAILABLE, Some(code))
+            );
+        };
+        api.node.metrics().log.poisoned.set(1);
+        check_unready("OL-S001").await;
+        api.app.api.drain();
+        check_unready("OL-4004").await;
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn only_probes_are_served_without_a_host() {
         let status = async |path| {
             let request = http::Request::get(path).body(axum::body::Body::empty()).expect("a request");
-            Api::with(&[]).send(request).await.status
+            Api::start().await.send(request).await.status
         };
         assert_eq!(status("/readyz").await, StatusCode::OK);
         assert_eq!(status("/metrics").await, StatusCode::MISDIRECTED_REQUEST);
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn metrics_count_requests_by_route_and_instances_by_status() {
-        let api = Api::with(&[("x", Status::Running)]);
+        let api = Api::with(&[("x", Status::Running), ("y", Status::Pending)]).await;
+        let stuck = MarkStuck {
+            instance: "y".to_owned(),
+            execution: "e".repeat(32),
+            activity: None,
+            reason: "crashes".to_owned(),
+        };
+        worker::apply(&*api.hub("orders").await, "y", Command::MarkStuck(stuck)).await;
         api.get("/api/v1/hubs/orders/instances/x").await;
+        // A scrape omits counts that are late.
+        until(async || api.get("/metrics").await.text.contains("outlast_instances{")).await;
         let reached = api.get("/metrics").await;
         let route = "route=\"/api/v1/hubs/{hub}/instances/{id}\"";
         assert!(reached.text.contains(route), "{}", reached.text);
         assert!(
-            reached.text.contains("outlast_instances{hub=\"orders\",status=\"running\"} 3"),
+            reached.text.contains("outlast_instances{hub=\"orders\",status=\"running\"} 1"),
             "{}",
             reached.text
         );
-        assert!(reached.text.contains("outlast_instances_stuck{hub=\"orders\"} 2"), "{}", reached.text);
+        assert!(reached.text.contains("outlast_instances_stuck{hub=\"orders\"} 1"), "{}", reached.text);
         assert!(!reached.text.contains("instances/x"), "no id is a label");
     }
 }

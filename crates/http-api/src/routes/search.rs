@@ -26,8 +26,8 @@ use runtime::observe::codes;
 
 use super::actions::{parse_reason, refused};
 use super::filter::Selection;
-use crate::backend::Filter;
 use crate::extract::{HubPath, Json, parse_value};
+use crate::instance_filter::Filter;
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
@@ -66,10 +66,10 @@ async fn count(
     let after = cursor.map(|text| cursor::read(&name, &text)).transpose()?;
     let from = cursor::list_place(after, InstanceId::parse)?;
     let read = Box::pin(async {
-        let hub = app.node()?.known_hub(&hub).await?;
+        let hub = app.hub(&hub).await?;
         Ok::<_, Problem>(lists::count(&hub, &filter.search(None), from).await?)
     });
-    let ((count, next), as_of) = read_mode.read(&*app.backend, read).await?;
+    let ((count, next), as_of) = read_mode.read(&app, read).await?;
     let next = next.map(|place| cursor::write(&name, &cursor::list_text(place)));
     Ok(JsonBody(InstanceCount { schema: SCHEMA, count, as_of, next }))
 }
@@ -107,13 +107,13 @@ async fn act(
         let detail = format!("to {action} by filter, preview with dry_run, then pass its created_before");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
-    let hub = app.node()?.known_hub(&hub).await?;
+    let hub = app.hub(&hub).await?;
     // Only the first request is audited and approved, so a cursor is bound to the operation with the hub's key.
     let name = format!("{action} by {}: {dry_run} {} {identity}", app.caller()?.name(), operation.recursive);
     let signer = CursorSigner::new(hub.key(), &name);
     let (started, after) = match cursor.map(|text| signer.read(&text)).transpose()? {
         Some((started, after)) => (started, Some(after)),
-        None => (app.backend.wall(), None),
+        None => (app.api.wall(), None),
     };
     let cutoff = filter.created_before.map_or(started, |given| given.min(started));
     let search = Filter { created_before: Some(cutoff), ..filter }.search(Some(action));
@@ -222,7 +222,7 @@ impl Operation {
                 all_failures: self.all_failures == Some(true),
             }),
             BulkAction::Restart => {
-                Command::Restart(Restart { instance, request, execution: app.backend.fresh_id() })
+                Command::Restart(Restart { instance, request, execution: app.api.fresh_id() })
             }
             BulkAction::Purge => {
                 // Spares an instance that has reused the ID or changed its status since the search.

@@ -1,90 +1,70 @@
-//! Tests starts, idempotency keys, waits and lists against a fake node.
+//! Tests starts, idempotency keys, waits and lists.
 
 use api::Status;
 use axum::body::Body;
-use engine::id::{InstanceId, LogId};
-use engine::partition::command::Command;
-use engine::partition::effect::Reply;
+use engine::id::InstanceId;
 use http::{Request, StatusCode};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::tests::{Api, request};
 
-#[tokio::test]
-async fn a_start_is_one_command_with_the_input_as_it_was_sent() {
-    let by = LogId { term: 1, index: 7 };
-    let id = InstanceId::parse("注文/1").expect("an id");
-    let api = Api::replying(Reply::Started { instance: id, by });
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_stores_the_input_as_it_was_sent() {
+    let api = Api::start().await;
     let body = r#"{"name": "Order", "id": "注文/1", "input": {"b": 1.50, "a": 2}, "start_at": "2026-11-21T12:00:00Z"}"#;
     let request = request("POST", "/api/v1/hubs/orders/instances").header("content-type", "application/json");
     let reached = api.send(request.body(Body::from(body)).expect("a request")).await;
     assert_eq!(reached.status, StatusCode::CREATED, "{}", reached.text);
     assert_eq!(reached.headers["location"], "/api/v1/hubs/orders/instances/%E6%B3%A8%E6%96%87%2F1");
     assert_eq!(reached.json(), json!({"schema": 1, "id": "注文/1", "created": true}));
-    let asked = api.asked();
-    let [Command::StartOrchestration(start)] = asked.as_slice() else { panic!("it is no start") };
+    let start =
+        api.hub("orders").await.instance(&InstanceId::parse("注文/1").unwrap(), true).await.unwrap().unwrap();
     assert_eq!(start.input.as_deref(), Some(r#"{"b": 1.50, "a": 2}"#));
     assert_eq!(start.execution.len(), 32);
-    assert_eq!(start.scheduled_start.map(|at| at.seconds), Some(1_795_262_400));
+    assert_eq!(
+        start.scheduled_start.map(operations::admin::convert::time).unwrap(),
+        "2026-11-21T12:00:00.000000Z"
+    );
 }
 
-#[tokio::test]
+async fn post_with_key(api: &Api, path: &str, body: Value) -> Value {
+    let request = request("POST", &format!("/api/v1/hubs/orders/{path}"))
+        .header("content-type", "application/json")
+        .header("idempotency-key", "4711");
+    let response = api.send(request.body(Body::from(body.to_string())).unwrap()).await;
+    assert!(response.status.is_success(), "{}", response.text);
+    response.json()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_with_the_same_key_targets_the_same_instance() {
-    let api = Api::replying(Reply::Done);
-    for _ in 0..2 {
-        let request = request("POST", "/api/v1/hubs/orders/instances")
-            .header("content-type", "application/json")
-            .header("idempotency-key", "4711");
-        let reached = api.send(request.body(Body::from(r#"{"name": "Order"}"#)).expect("a request")).await;
-        assert_eq!(reached.status, StatusCode::CREATED);
-    }
-    let ids: Vec<(String, Option<String>)> = api
-        .asked()
-        .into_iter()
-        .map(|command| match command {
-            Command::StartOrchestration(start) => {
-                (start.instance, start.request.map(|request| request.source))
-            }
-            other => panic!("{other:?} is no start"),
-        })
-        .collect();
-    assert_eq!(ids[0], ids[1]);
-    assert!(ids[0].1.as_ref().is_some_and(|source| source.starts_with("key:")), "{ids:?}");
+    let api = Api::start().await;
+    let start = || post_with_key(&api, "instances", json!({"name": "Order"}));
+    assert_eq!(start().await["id"], start().await["id"]);
+    assert_eq!(api.instances("orders").await.len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_key_on_another_path_is_another_request() {
-    let api = Api::replying(Reply::Done);
-    for verb in ["suspend", "resume"] {
-        let request = request("POST", &format!("/api/v1/hubs/orders/instances/x/{verb}"));
-        let request = request.header("idempotency-key", "4711");
-        assert_eq!(api.send(request.body(Body::empty()).expect("a request")).await.status, StatusCode::OK);
+    let api = Api::with(&[("x", Status::Running)]).await;
+    for (verb, status) in [("suspend", "suspended"), ("resume", "running"), ("suspend", "running")] {
+        post_with_key(&api, &format!("instances/x/{verb}"), json!({})).await;
+        assert_eq!(api.instances("orders").await[0]["status"], status);
     }
-    let asked = api.asked();
-    let [Command::Suspend(first), Command::Resume(second)] = asked.as_slice() else { panic!("{asked:?}") };
-    assert!(first.request.is_some() && first.request != second.request, "{asked:?}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_key_for_another_instance_is_another_start() {
-    let api = Api::replying(Reply::Done);
+    let api = Api::start().await;
     for id in ["a", "b"] {
-        let request = request("POST", "/api/v1/hubs/orders/instances")
-            .header("content-type", "application/json")
-            .header("idempotency-key", "4711");
-        let body = Body::from(json!({"name": "Order", "id": id}).to_string());
-        assert_eq!(api.send(request.body(body).expect("a request")).await.status, StatusCode::CREATED);
+        post_with_key(&api, "instances", json!({"name": "Order", "id": id})).await;
     }
-    let asked = api.asked();
-    let [Command::StartOrchestration(a), Command::StartOrchestration(b)] = asked.as_slice() else {
-        panic!("{asked:?}")
-    };
-    assert!(a.request.is_some() && a.request != b.request, "{asked:?}");
+    assert_eq!(api.instances("orders").await.len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wait_distinguishes_finished_from_unfinished() {
-    let api = Api::with(&[("done", Status::Failed), ("open", Status::Suspended)]);
+    let api = Api::with(&[("done", Status::Failed), ("open", Status::Suspended)]).await;
     let status =
         async |id: &str| api.get(&format!("/api/v1/hubs/orders/instances/{id}/wait?timeout=1")).await.status;
     assert_eq!(status("done").await, StatusCode::OK);
@@ -92,9 +72,9 @@ async fn wait_distinguishes_finished_from_unfinished() {
     assert_eq!(status("gone").await, StatusCode::NOT_FOUND);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_are_paged_by_cursors_of_their_own() {
-    let api = Api::with(&[("a", Status::Running), ("b", Status::Running), ("c", Status::Running)]);
+    let api = Api::with(&[("a", Status::Running), ("b", Status::Running), ("c", Status::Running)]).await;
     let list = "/api/v1/hubs/orders/instances?limit=2";
     let first = api.get(list).await.json();
     assert_eq!(first["instances"].as_array().map(Vec::len), Some(2));
@@ -105,7 +85,7 @@ async fn lists_are_paged_by_cursors_of_their_own() {
     let other = api.get(&format!("{list}&prefix=a&cursor={cursor}")).await;
     assert_eq!(other.code().as_deref(), Some("OL-2029"));
 
-    let history = "/api/v1/hubs/orders/instances/a/history?limit=3";
+    let history = "/api/v1/hubs/orders/instances/a/history?limit=1";
     let first = api.get(history).await.json();
     let cursor = first["next"].as_str().expect("there is more").to_owned();
     let second = api.get(&format!("{history}&cursor={cursor}")).await.json();
@@ -115,12 +95,12 @@ async fn lists_are_paged_by_cursors_of_their_own() {
         .iter()
         .filter_map(|event| event["number"].as_u64())
         .collect();
-    assert_eq!(numbers, [4, 5]);
+    assert_eq!(numbers, [2]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_response_has_browser_security_headers() {
-    let api = Api::with(&[]);
+    let api = Api::start().await;
     for path in ["/healthz", "/api/v1/docs", "/nowhere"] {
         let headers = api.get(path).await.headers;
         assert_eq!(headers["x-content-type-options"], "nosniff", "{path}");

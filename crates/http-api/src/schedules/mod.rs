@@ -1,7 +1,5 @@
-//! Schedules: `routes` has the handlers, `parse` validates and `node` calls the partitions.
+//! Schedules: `routes` has the handlers, `parse` validates and `partitions` reads and writes.
 
-mod node;
 mod parse;
+mod partitions;
 pub(super) mod routes;
-
-pub(super) use node::{change, list, put, show};

@@ -17,7 +17,7 @@ use node::schedules::cron::{Cron, EXTENDED_SINCE};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
-use super::parse;
+use super::{parse, partitions};
 use crate::extract::{HubPath, IdempotencyKey, Json, NamePath, OptionalJson, Params, page_size};
 use crate::permits::Need;
 use crate::problem::Problem;
@@ -59,8 +59,8 @@ async fn list(
     let limit = page_size(paging.limit)?;
     let name = format!("schedules of {hub}");
     let after = paging.cursor.as_deref().map(|text| cursor::read(&name, text)).transpose()?;
-    let ((schedules, next), as_of) =
-        read_mode.read(&*app.backend, app.backend.schedules(hub, after, limit)).await?;
+    let read = Box::pin(async { partitions::list(&*app.hub(&hub).await?, after, limit).await });
+    let ((schedules, next), as_of) = read_mode.read(&app, read).await?;
     let next = next.map(|place| cursor::write(&name, &place));
     Ok(JsonBody(ScheduleList { schema: SCHEMA, schedules, next, as_of }))
 }
@@ -80,12 +80,12 @@ async fn show(
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let name = parse::name(&name)?;
-    let (JsonBody(schedule), as_of) = read_mode.read(&*app.backend, Box::pin(shown(&app, hub, name))).await?;
+    let (JsonBody(schedule), as_of) = read_mode.read(&app, Box::pin(shown(&app, hub, name))).await?;
     Ok(JsonBody(Schedule { as_of, ..schedule }))
 }
 
 async fn shown(app: &App, hub: String, name: String) -> Result<JsonBody<Schedule>, Problem> {
-    let found = app.backend.schedule(hub, name.clone()).await?;
+    let found = partitions::show(&*app.hub(&hub).await?, &name).await?;
     found.map(JsonBody).ok_or_else(|| not_found(&name))
 }
 
@@ -110,7 +110,7 @@ async fn create(
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = put_command(&app, &name, repeat, new, true).await?;
-    app.backend.put_schedule(hub.clone(), command).await?;
+    partitions::put(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
 
@@ -133,7 +133,7 @@ async fn update(
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = PutSchedule { generation, ..put_command(&app, &name, repeat, new, false).await? };
-    app.backend.put_schedule(hub.clone(), command).await?;
+    partitions::put(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -145,7 +145,7 @@ async fn put_command(
     create: bool,
 ) -> Result<PutSchedule, Problem> {
     let (name, request) = (parse::name(name)?, repeat.request);
-    let spec = parse::spec(new, app.backend.wall())?;
+    let spec = parse::spec(new, app.api.wall())?;
     // An older leader would skip the schedule.
     let is_extended =
         spec.cron.as_deref().is_some_and(|text| Cron::parse(text).is_ok_and(|it| it.is_extended()));
@@ -172,7 +172,7 @@ async fn delete(
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Delete(DeleteSchedule {}))?;
-    app.backend.change_schedule(hub, command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -201,7 +201,7 @@ async fn pause(
         return Err(Problem::new(&codes::BODY_INVALID, "reason has more than 1,024 bytes"));
     }
     let command = change_command(&name, repeat.request, Change::Pause(PauseSchedule { reason }))?;
-    app.backend.change_schedule(hub.clone(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -220,7 +220,7 @@ async fn resume(
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule::default()))?;
-    app.backend.change_schedule(hub.clone(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -244,11 +244,11 @@ async fn trigger(
         Some(key) => {
             blake3::hash(format!("{hub}\n{name}\n{key}").as_bytes()).to_hex().chars().take(32).collect()
         }
-        None => app.backend.fresh_id(),
+        None => app.api.fresh_id(),
     };
     let id = format!("{name}:{}", execution.chars().take(12).collect::<String>());
     let run = Run { instance: id.clone(), execution, ..Run::default() };
     let command = change_command(&name, repeat.request, Change::Trigger(run))?;
-    app.backend.change_schedule(hub, command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
     Ok((StatusCode::ACCEPTED, JsonBody(Triggered { schema: SCHEMA, id })).into_response())
 }

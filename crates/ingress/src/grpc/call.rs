@@ -239,14 +239,11 @@ impl Call {
     /// that has seen the key.
     pub(super) fn new_instance_id(&self) -> Result<String, Status> {
         let key = self.idempotency_key()?;
-        let fresh = || hex::time_ordered(self.fresh_id(), self.shared.node.platform().clock.wall());
-        Ok(key.map_or_else(fresh, |key| hex::id_of(key.as_bytes())))
+        Ok(key.map_or_else(|| self.shared.node.new_instance_id(), |key| hex::id_of(key.as_bytes())))
     }
 
     /// A unique id of 32 hex digits.
     pub(super) fn fresh_id(&self) -> String {
-        let mut bytes = [0; 16];
-        self.shared.node.platform().entropy.fill(&mut bytes);
-        hex::encode(&bytes)
+        self.shared.node.platform().fresh_id()
     }
 }

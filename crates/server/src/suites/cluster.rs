@@ -7,14 +7,14 @@ use std::time::Duration;
 use engine::catalog::Mode;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use http_api::{Addresses, Backend as _, Filter, NodeApi};
+use http_api::{Addresses, Filter, NodeApi};
 use node::layout::ReplicasWanted;
 use node::testing::cluster::{Member, Net, PATIENCE, begin, instance, start, three};
 use partition::replica::stale_reads::StaleReads;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
 
-/// The member's HTTP backend.
+/// The member's HTTP API.
 fn api(member: &Member) -> NodeApi {
     let (config, platform) = (member.node.config().clone(), member.node.platform().clone());
     let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
@@ -28,7 +28,7 @@ async fn says_ready(member: &Member, ready: bool) {
     let api = api(member);
     let said = async {
         loop {
-            let status = api.status().await.expect("it says how it is");
+            let status = api.status().await;
             if status.ready == ready {
                 return status.warnings;
             }

@@ -43,7 +43,7 @@ async fn standings(hub: &Hub) -> Result<Vec<FeedStatus>, Problem> {
 }
 
 /// Returns a page of lifecycle events and the position after it.
-pub(crate) async fn page(
+pub(super) async fn page(
     hub: &Hub,
     after: Option<String>,
     limit: usize,
@@ -103,7 +103,7 @@ fn read_places(text: &str, of: &str, count: usize) -> Result<Vec<u64>, Problem> 
 }
 
 /// The progress of each subscription, summed over all partitions.
-pub(crate) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
+pub(super) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Problem> {
     let mut sums: BTreeMap<String, SubscriptionStatus> = BTreeMap::new();
     for standing in standings(hub).await? {
         for known in standing.subscriptions {
@@ -119,7 +119,7 @@ pub(crate) async fn standing(hub: &Hub) -> Result<Vec<SubscriptionStatus>, Probl
 }
 
 /// Returns a page of dead letters and the next position.
-pub(crate) async fn letters(
+pub(super) async fn letters(
     hub: &Hub,
     subscription: &str,
     after: Option<String>,
@@ -154,7 +154,7 @@ fn must_be_known(standings: &[FeedStatus], subscription: &str) -> Result<(), Pro
 }
 
 /// Schedules dead letters for delivery. Returns whether any was newly scheduled.
-pub(crate) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
+pub(super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
     must_be_known(&standings(hub).await?, &resend.subscription)?;
     let mut by_partition: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for id in &resend.ids {

@@ -34,13 +34,13 @@ fn id(name: &str) -> Result<InstanceId, Problem> {
     InstanceId::parse(name).map_err(|invalid| Problem::new(&codes::SCHEDULE_INVALID, invalid.to_string()))
 }
 
-pub(crate) async fn show(hub: &Hub, name: &str) -> Result<Option<Schedule>, Problem> {
+pub(super) async fn show(hub: &Hub, name: &str) -> Result<Option<Schedule>, Problem> {
     let found = hub.schedule(home(hub, name)?, name.to_owned()).await.map_err(unavailable)?;
     Ok(found.map(parse::shown))
 }
 
 /// Returns a page of schedules and the next position.
-pub(crate) async fn list(
+pub(super) async fn list(
     hub: &Hub,
     after: Option<String>,
     limit: usize,
@@ -52,7 +52,7 @@ pub(crate) async fn list(
 }
 
 /// Creates or changes a schedule.
-pub(crate) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule) -> Result<(), Problem> {
+pub(super) async fn put(hub: &Hub, now: Timestamp, command: PutSchedule) -> Result<(), Problem> {
     let invalid = |why: &str| Problem::new(&codes::SCHEDULE_INVALID, why);
     let name = command.name.clone();
     let next = match command.spec.as_ref().and_then(|spec| plan::next_after(spec, now)) {
@@ -84,7 +84,7 @@ fn counts_after_its_end(command: &PutSchedule, found: &ScheduleView) -> bool {
 }
 
 /// Pauses, resumes, triggers or deletes a schedule.
-pub(crate) async fn change(hub: &Hub, now: Timestamp, command: ChangeSchedule) -> Result<(), Problem> {
+pub(super) async fn change(hub: &Hub, now: Timestamp, command: ChangeSchedule) -> Result<(), Problem> {
     let name = command.name.clone();
     let change = match command.change {
         Some(Change::Resume(_)) => {

@@ -1,0 +1,143 @@
+//! Selects the instances of a list, search or purge.
+
+use std::fmt;
+
+use api::{Instance, Status};
+use engine::partition::search::{Attributes, Period, Search};
+use engine::partition::view::InstancesFilter;
+use engine::time::Timestamp;
+
+use super::convert::status_name;
+
+/// Selects instances of a hub.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Filter {
+    /// Matches any of these. Empty matches all.
+    pub statuses: Vec<StatusFilter>,
+    /// Instance ID prefix.
+    pub prefix: String,
+    /// Inclusive lower bound of the creation time.
+    pub created_from: Option<Timestamp>,
+    /// Exclusive upper bound of the creation time.
+    pub created_before: Option<Timestamp>,
+    /// Whether to include inputs, outputs and custom statuses.
+    pub values: bool,
+    /// The remaining conditions.
+    pub attributes: Attributes,
+}
+
+/// Omits unset attributes. Cursors hash this text and must stay valid on older nodes.
+impl fmt::Debug for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = f.debug_struct("Filter");
+        text.field("statuses", &self.statuses).field("prefix", &self.prefix);
+        text.field("created_from", &self.created_from).field("created_before", &self.created_before);
+        text.field("values", &self.values);
+        if self.attributes != Attributes::default() {
+            text.field("attributes", &self.attributes);
+        }
+        text.finish()
+    }
+}
+
+/// One value of the `status` filter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum StatusFilter {
+    /// Instances with this status.
+    Of(Status),
+    /// Instances that no worker can run. They keep their previous status.
+    Stuck,
+}
+
+/// Prints the bare status. Cursors hash this text and must stay valid on older nodes.
+impl fmt::Debug for StatusFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Of(status) => fmt::Debug::fmt(status, f),
+            Self::Stuck => f.write_str("Stuck"),
+        }
+    }
+}
+
+impl StatusFilter {
+    /// The query value for [`Self::Stuck`].
+    pub const STUCK: &str = "stuck";
+
+    /// Parses a query value.
+    pub fn parse(word: &str) -> Option<Self> {
+        if api::is_keyword(word, Self::STUCK) { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
+    }
+}
+
+impl Filter {
+    /// The statuses to scan. Empty means all.
+    pub fn shown(&self) -> Vec<Status> {
+        let shown = self.statuses.iter().flat_map(|wanted| match wanted {
+            StatusFilter::Of(status) => vec![*status],
+            StatusFilter::Stuck => vec![Status::Pending, Status::Running],
+        });
+        shown.collect()
+    }
+
+    /// The filter sent to partitions.
+    pub(super) fn of_partitions(&self) -> InstancesFilter {
+        InstancesFilter {
+            statuses: self.shown().into_iter().map(status_name).collect(),
+            created_from: self.created_from,
+            created_to: self.created_before,
+            prefix: self.prefix.clone(),
+        }
+    }
+
+    /// The search for these instances. With an action, only for those to which it applies.
+    pub(super) fn search(&self, action: Option<api::BulkAction>) -> Search {
+        let is_wanted = |name, is_stuck| {
+            let status = super::convert::status(name);
+            self.includes(status, is_stuck) && action.is_none_or(|action| action.applies_to(status, is_stuck))
+        };
+        Search {
+            prefix: self.prefix.clone(),
+            created: Period::new(self.created_from, self.created_before),
+            attributes: self.attributes.clone(),
+            ..Search::by_status(is_wanted)
+        }
+    }
+
+    /// Whether an instance matches the status filter.
+    pub fn includes(&self, status: Status, is_stuck: bool) -> bool {
+        let is = |wanted: &StatusFilter| match wanted {
+            StatusFilter::Of(wanted) => *wanted == status,
+            StatusFilter::Stuck => is_stuck,
+        };
+        self.statuses.is_empty() || self.statuses.iter().any(is)
+    }
+}
+
+/// A page of instances.
+#[derive(Debug, Default)]
+pub struct Page {
+    /// Sorted by partition and ID.
+    pub instances: Vec<Instance>,
+    /// Position of the next page, or `None` on the last.
+    pub next: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stuck_filter_matches_only_stuck_instances_of_any_status() {
+        let filter = |words: &[&str]| {
+            let statuses = words.iter().map(|word| StatusFilter::parse(word).expect("a word")).collect();
+            Filter { statuses, ..Filter::default() }
+        };
+        let stuck = filter(&["stuck"]);
+        assert_eq!(stuck.shown(), [Status::Pending, Status::Running]);
+        assert!(stuck.includes(Status::Running, true) && !stuck.includes(Status::Running, false));
+        let either = filter(&["stuck", "failed"]);
+        assert!(either.includes(Status::Failed, false) && !either.includes(Status::Pending, false));
+        assert!(filter(&[]).includes(Status::Pending, false) && filter(&[]).shown().is_empty());
+        assert_eq!(StatusFilter::parse("sticky"), None);
+    }
+}

@@ -1,0 +1,130 @@
+//! Reads the layout, leases and health inputs, with the timeouts and fallbacks of the HTTP API.
+
+use std::time::Duration;
+
+use api::LockSummary;
+use engine::catalog::health::{Finding, Report};
+use engine::catalog::{self, Lease, Party};
+use engine::id::{HubId, NodeId};
+use node::HubError;
+use node::cluster::leases::preflight::Preflight;
+use node::cluster::leases::status::LeaseStatus;
+use node::layout::{Layout, VotersOf};
+use operations::admin::locks;
+use partition::messages::Unavailable;
+use peers::fail_fast;
+
+use super::{Answer, NodeApi};
+use crate::leases;
+use crate::problem::Problem;
+use crate::server_errors::{from_hub, unavailable};
+use crate::status::{SOON, soon};
+
+/// Timeout for reading the layout before falling back to the cache.
+const LAYOUT_WITHIN: Duration = Duration::from_secs(2);
+
+impl NodeApi {
+    /// Proposes a catalog command. A credential change takes effect on this node immediately.
+    pub(crate) fn change_access(&self, command: catalog::Command) -> Answer<'_, catalog::Reply> {
+        Box::pin(async move { self.access.change(self.node()?, command).await.map_err(unavailable) })
+    }
+
+    /// The layout, with the voters of the selected partitions whose leaders respond in time.
+    pub(crate) fn layout_with(&self, voters: VotersOf) -> Answer<'_, Layout> {
+        Box::pin(async move { self.node()?.layout_with_voters(&voters, SOON).await.map_err(unavailable) })
+    }
+
+    /// Like `layout_with`, but falls back to the cached layout and then also returns its time.
+    pub(crate) fn layout_or_cached(&self, voters: VotersOf) -> Answer<'_, (Layout, Option<Duration>)> {
+        Box::pin(async move {
+            let node = self.node()?;
+            let read = fail_fast::around(Duration::ZERO, node.layout());
+            if let Ok(Ok(layout)) = tokio::time::timeout(LAYOUT_WITHIN, read).await {
+                return Ok((node.with_voters(layout, &voters, SOON).await, None));
+            }
+            // A single node has no cache, and its catalog can only be slow.
+            if !node.is_one_of_several() {
+                return Ok((node.layout_with_voters(&voters, SOON).await?, None));
+            }
+            let mut layout = node.layout_last_known();
+            if layout.nodes.is_empty() {
+                return Err(unavailable(Unavailable::NotLeading));
+            }
+            // Unresponsive times are computed relative to now.
+            let heard_at = std::mem::replace(&mut layout.heard_at, self.platform.clock.wall());
+            Ok((layout, Some(heard_at)))
+        })
+    }
+
+    /// The cached layout. `None` in a single-node deployment.
+    pub(crate) fn layout_heard_last(&self) -> Option<Layout> {
+        Some(self.node.get()?.layout_heard_last()).filter(|layout| layout.nodes.len() > 1)
+    }
+
+    /// Reads health reports, with a short timeout.
+    pub(crate) fn reports(&self) -> Answer<'_, Vec<Report>> {
+        Box::pin(async {
+            soon(self.node()?.reports()).await.ok_or_else(|| unavailable(Unavailable::NotLeading))
+        })
+    }
+
+    /// Checks entity locks, omitting hubs that do not respond in time.
+    pub(crate) fn locks(&self) -> Answer<'_, Vec<(HubId, LockSummary)>> {
+        Box::pin(async {
+            let (hubs, now) = (self.node()?.open_hub_list(), self.wall());
+            let mut asked = Vec::new();
+            for hub in hubs {
+                asked.push(async move { soon(locks::check(&hub, now)).await.map(|it| (hub.id(), it)) });
+            }
+            Ok(futures_util::future::join_all(asked).await.into_iter().flatten().collect())
+        })
+    }
+
+    /// The cached lease of each open hub.
+    pub(crate) fn cached_leases(&self) -> Result<Vec<Lease>, Problem> {
+        Ok(self.node()?.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect())
+    }
+
+    /// This node's ID and its health findings about itself.
+    pub(crate) fn findings(&self) -> Result<(NodeId, Vec<Finding>), Problem> {
+        let node = self.node()?;
+        // Some of it is read from gauges.
+        node.measure();
+        Ok((node.gateway().me(), node.findings()))
+    }
+
+    /// Reads a hub's lease with the layout and node liveness.
+    pub(crate) fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
+        Box::pin(async move {
+            let status = self.node()?.sight_of_lease(&hub).await?;
+            status.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
+        })
+    }
+
+    /// Asks the partitions how ready a target site and app are.
+    pub(crate) fn prospect(&self, hub: String, (site, app): (String, String)) -> Answer<'_, Preflight> {
+        Box::pin(async move {
+            let (node, open) = (self.node()?, self.hub(&hub).await?);
+            let layout = node.layout().await?;
+            Ok(node.prospect(&open, &layout, Party { site: &site, app: &app }).await)
+        })
+    }
+
+    /// The first site that has workers of the app, or else the first site.
+    pub(crate) fn first_with_workers(
+        &self,
+        hub: String,
+        sites: Vec<String>,
+        app: String,
+    ) -> Answer<'_, Option<String>> {
+        Box::pin(async move {
+            let (node, open) = (self.node()?, self.hub(&hub).await?);
+            Ok(node.first_with_workers(&open, &sites, &app).await)
+        })
+    }
+
+    /// Proposes a lease command.
+    pub(crate) fn change_lease(&self, command: catalog::Command) -> Answer<'_, Lease> {
+        Box::pin(async move { leases::changed(self.node()?.change_lease(command).await?) })
+    }
+}

@@ -1,0 +1,155 @@
+//! Commands and reads of instances and entities, shared by the admin API and the Durable Functions API.
+
+use std::time::Duration;
+
+use api::{Entity, SCHEMA};
+use engine::id::{EntityId, InstanceId};
+use engine::partition::command::{Command, StartOrchestration};
+use engine::partition::effect::Reply;
+use engine::partition::view::InstanceView;
+use node::Hub;
+use partition::watch::Until;
+use runtime::observe::codes;
+
+use super::{Answer, NodeApi};
+use crate::entities::{self, EntityFilter, EntityPage};
+use crate::instance_filter::{Filter, Page};
+use crate::listing::{self, to_api_all};
+use crate::problem::Problem;
+use crate::server_errors::unavailable;
+use crate::{convert, cursor};
+
+impl NodeApi {
+    /// Proposes a command to the instance's partition.
+    pub(crate) fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
+        Box::pin(async move {
+            self.check_id(&id)?;
+            let hub = match &command {
+                Command::StartOrchestration(_) | Command::SignalEntity(_) => self.node()?.hub(&hub).await?,
+                _ => self.hub(&hub).await?,
+            };
+            hub.ask(&id, command).await.map_err(unavailable)
+        })
+    }
+
+    /// An instance, values included.
+    pub(crate) fn instance(&self, hub: String, id: InstanceId) -> Answer<'_, Option<api::Instance>> {
+        Box::pin(async move {
+            self.check_id(&id)?;
+            let hub = self.hub(&hub).await?;
+            let found = hub.instance(&id, true).await?;
+            Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
+        })
+    }
+
+    /// Builds a start command with exactly this instance's name, version, input and tags.
+    pub(crate) fn start_like(&self, hub: String, id: InstanceId) -> Answer<'_, Option<StartOrchestration>> {
+        Box::pin(async move {
+            self.check_id(&id)?;
+            let found = self.hub(&hub).await?.instance(&id, true).await?;
+            Ok(found.map(ingress::start_like))
+        })
+    }
+
+    /// The instance once it has finished, or as it is after `timeout`.
+    pub(crate) fn wait(
+        &self,
+        hub: String,
+        id: InstanceId,
+        timeout: Duration,
+    ) -> Answer<'_, Option<api::Instance>> {
+        Box::pin(async move {
+            self.check_id(&id)?;
+            let hub = self.hub(&hub).await?;
+            let found = self.wait_until_ended(&hub, &id, timeout).await?;
+            Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
+        })
+    }
+
+    /// Lists instances after a position from an earlier page.
+    pub fn instances(
+        &self,
+        hub: String,
+        filter: Filter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Page> {
+        Box::pin(async move { listing::list(&*self.hub(&hub).await?, filter, after, limit).await })
+    }
+
+    /// Reads history after the `next` position of an earlier page.
+    pub(crate) fn history(
+        &self,
+        hub: String,
+        id: InstanceId,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, Option<api::History>> {
+        Box::pin(async move {
+            self.check_id(&id)?;
+            let hub = self.hub(&hub).await?;
+            let (place, before) = cursor::history_place(after.as_deref())?;
+            let Some(page) = hub.history(&id, place, limit).await? else {
+                return Ok(None);
+            };
+            let numbered = (before + 1..).zip(&page.events);
+            let events: Vec<_> = numbered.map(|(number, event)| convert::recorded(number, event)).collect();
+            let seen = events.last().map_or(before, |event| event.number);
+            let next = page.next.map(|place| format!("{place} {seen}"));
+            let execution = page.execution;
+            Ok(Some(api::History { schema: SCHEMA, execution, events, as_of: None, next }))
+        })
+    }
+
+    /// An entity with its state.
+    pub(crate) fn entity(&self, hub: String, id: EntityId) -> Answer<'_, Option<Entity>> {
+        Box::pin(async move {
+            self.check_id(id.as_instance())?;
+            entities::show(&*self.hub(&hub).await?, &id).await
+        })
+    }
+
+    /// Lists entities after a position from an earlier page.
+    pub(crate) fn entities(
+        &self,
+        hub: String,
+        filter: EntityFilter,
+        after: Option<String>,
+        limit: usize,
+    ) -> Answer<'_, EntityPage> {
+        Box::pin(async move { entities::list(&*self.hub(&hub).await?, filter, after, limit).await })
+    }
+
+    /// Rejects an ID that is too long for the cluster version. An older node would drop or misread the request.
+    fn check_id(&self, id: &InstanceId) -> Result<(), Problem> {
+        let parsed = InstanceId::parse_in(self.node()?.gateway().agreed().edition(), id.as_str());
+        parsed.map(drop).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
+    }
+
+    async fn wait_until_ended(
+        &self,
+        hub: &Hub,
+        id: &InstanceId,
+        timeout: Duration,
+    ) -> Result<Option<InstanceView>, Problem> {
+        let node = self.node()?;
+        // Register before the first read, so a completion in between is not missed.
+        let watch = hub.watch(id, Until::Ended);
+        let mut draining = self.draining.subscribe();
+        let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
+        loop {
+            let read = hub.instance(id, true).await;
+            node.check_open(hub).await?;
+            let Some(view) = read? else { return Ok(None) };
+            if view.status.is_terminal() {
+                return Ok(Some(view));
+            }
+            tokio::select! {
+                biased;
+                () = watch.changed() => {}
+                () = &mut deadline => return Ok(Some(view)),
+                _drains = draining.wait_for(|draining| *draining) => return Ok(Some(view)),
+            }
+        }
+    }
+}
