@@ -9,6 +9,7 @@ pub mod hex;
 pub mod observe;
 pub mod oidc;
 pub mod retry;
+pub mod tasks;
 #[doc(hidden)]
 pub mod testing;
 pub mod transport;

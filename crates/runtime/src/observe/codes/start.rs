@@ -98,6 +98,16 @@ super::codes! { START_CODES
         "No data is lost. The node transferred leadership of its partitions and shut down."
         "Restart the node, and report the bug with the last lines of its log."
     }
+    Warning TASK_PANICKED "OL-1027" "background task panicked" {
+        "A background task, such as a restore or a backup upload, hit a bug in Outlast. The message names the task."
+        "No data is lost. The node restarts the task, which resumes from its stored progress. Health shows this until a minute after the last panic."
+        "Report the bug with that node's log. If the panic repeats, cancel the operation or roll back the release."
+    }
+    Warning TASK_FAILING "OL-1028" "background task keeps failing" {
+        "Every attempt of a background task has failed for at least 30 seconds. The message names the task and its last error."
+        "Its work is delayed. The node keeps retrying, and the warning clears when an attempt succeeds."
+        "Fix the cause in the message, such as an unreachable backup store or a partition without a leader."
+    }
     Warning CLOCK_JUMPED "OL-1030" "system clock jumped" {
         "The wall clock moved by more than half a second relative to the monotonic clock."
         "No data is lost. The node ignores a forward jump, so timers do not fire early. After a backward jump, its time runs 10% slower until the wall clock catches up."
