@@ -13,6 +13,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::response::Response;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -43,12 +44,25 @@ const UNWANTED_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves until `stop`, then until every request in flight is answered. The caller bounds the
 /// second part with its drain timeout.
-pub async fn serve(
+pub fn serve(
     listener: TcpListener,
     router: Router,
     auth: ListenerAuth,
-    stop: impl Future<Output = ()>,
-) {
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    // Not generic, so that it is compiled in this crate.
+    fn boxed(
+        listener: TcpListener,
+        router: Router,
+        auth: ListenerAuth,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(listen(listener, router, auth, stop))
+    }
+    boxed(listener, router, auth, Box::pin(stop))
+}
+
+async fn listen(listener: TcpListener, router: Router, auth: ListenerAuth, stop: BoxFuture<'static, ()>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let room = ResponseBudget::new(SHORT_BYTES_MAX);
     let (closing, closed) = watch::channel(false);

@@ -117,6 +117,7 @@ impl NodeApi {
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
         let mut standing = health::standing(&self.config, &self.metrics);
         standing.extend(self.node.get().and_then(|node| node.lack_of_room()));
+        standing.extend(self.node.get().into_iter().flat_map(|node| node.tasks().conditions()));
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
         let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));

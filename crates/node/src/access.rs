@@ -1,14 +1,8 @@
-//! Access to the catalog's credentials and audit log. `ingress::auth` authenticates callers.
+//! Builds audited commands and audit events, and maps the catalog's refusals to error codes.
 
-use engine::catalog::{self, Approval, AuditPage, Audited, CredentialView, RecordAuditEvent, Refusal};
-use partition::messages::Unavailable;
-use partition::query;
+use engine::catalog::{self, Audited, RecordAuditEvent, Refusal};
 use runtime::observe::codes::{self, Code};
 
-use super::{HubError, Node};
-
-/// First cluster version with two-person approval.
-const APPROVALS_SINCE: u32 = 2;
 /// Character limit of an audit event field, at up to four bytes each.
 const TEXT_CHARS_MAX: usize = 1_000;
 
@@ -41,36 +35,6 @@ pub fn barred(refusal: Refusal) -> &'static Code {
         Refusal::ApprovedBySelf => &codes::APPROVAL_IMPOSSIBLE,
         // The command was based on outdated state.
         _ => &codes::PLAN_OUTDATED,
-    }
-}
-
-impl Node {
-    /// Reads all credentials from the catalog.
-    pub async fn credentials(&self) -> Result<Vec<CredentialView>, Unavailable> {
-        self.query_catalog(query::Credentials).await
-    }
-
-    /// Requests for two-person approval.
-    pub async fn approvals(&self) -> Result<Vec<Approval>, Unavailable> {
-        if self.gateway().agreed().edition() < APPROVALS_SINCE {
-            return Ok(Vec::new());
-        }
-        self.query_catalog(query::Approvals).await
-    }
-
-    /// A page of the audit log.
-    pub async fn audit_events(&self, after: u64, limit: usize) -> Result<AuditPage, Unavailable> {
-        self.query_catalog(query::AuditEvents { after, limit }).await
-    }
-
-    /// Audits the intent or outcome of an operation outside the catalog. An operation that cannot be audited must not
-    /// run.
-    pub async fn record_audit_event(&self, by: &str, audit_event: RecordAuditEvent) -> Result<(), HubError> {
-        match self.change_layout(audited(by, catalog::Command::RecordAuditEvent(audit_event))).await? {
-            catalog::Reply::Noted => Ok(()),
-            catalog::Reply::Refused(refusal) => Err(HubError::Barred(refusal)),
-            _ => Err(Unavailable::unexpected_reply().into()),
-        }
     }
 }
 

@@ -15,6 +15,7 @@ use futures_util::future::join;
 use partition::messages::Unavailable;
 use platform::Clock;
 use runtime::oidc::{Provider, TokenError};
+use runtime::tasks::Supervisor;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::{Mutex, watch};
 use webpki::EndEntityCert;
@@ -174,9 +175,14 @@ impl Access {
         drop(tokio::time::timeout(DOUBT_MAX, settled.wait_for(|settled| *settled >= doubts)).await);
     }
 
-    /// Follows the catalog until `stop`.
-    pub async fn follow(&self, node: &Node, stop: impl Future<Output = ()>) {
-        let (mut moved, mut doubts) = (node.known(), self.doubts.subscribe());
+    /// Starts keeping the credentials current.
+    pub fn spawn(self: &Arc<Self>, node: &Arc<Node>, tasks: &Supervisor) {
+        let context = (Arc::clone(self), Arc::clone(node));
+        tasks.spawn("credentials", &context, |(access, node), _| async move { access.follow(&node).await });
+    }
+
+    async fn follow(&self, node: &Node) {
+        let (mut moved, mut doubts) = (node.catalog.watch(), self.doubts.subscribe());
         let following = async {
             loop {
                 let before = *doubts.borrow_and_update();
@@ -191,7 +197,7 @@ impl Access {
                 // Either event triggers a refresh.
                 tokio::select! {
                     biased;
-                    _moved = tokio::time::timeout(ASK_EVERY, moved.changed()) => {}
+                    _moved = tokio::time::timeout(ASK_EVERY, moved.next_layout()) => {}
                     _doubted = doubted => {}
                 }
             }
@@ -204,11 +210,7 @@ impl Access {
                 });
             }
         };
-        tokio::select! {
-            biased;
-            () = stop => {}
-            _never = join(following, remembering) => {}
-        }
+        join(following, remembering).await;
     }
 
     /// Looks up a token's credential, comparing the full hash in constant time.

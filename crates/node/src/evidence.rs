@@ -124,7 +124,7 @@ impl Node {
         let wait_ms = u32::try_from((within * 2 / 3).as_millis()).unwrap_or(u32::MAX);
         let request = Request { groups: groups.iter().copied().map(GroupId::of).collect(), wait_ms };
         let (request, me) = (&request, self.gateway().me());
-        let (connected, nodes) = (self.peer_handler.connected(), self.known.borrow().nodes.clone());
+        let (connected, nodes) = (self.peer_handler.connected(), self.catalog.cached().nodes.clone());
         let absent = self.absent(&nodes);
         let live = nodes.iter().map(|node| node.id).filter(|node| !absent.is_silent(*node));
         let unanswered = live.chain(connected.iter().copied()).chain([me]).collect();

@@ -1,11 +1,8 @@
-//! The fault injection points of a node, and its access to the catalog's record of faults and drills.
+//! The fault injection points of a node.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use engine::catalog::drills::{DRILLS_SINCE, Drills};
-use partition::messages::Unavailable;
-use partition::query;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
@@ -64,13 +61,5 @@ impl Node {
     /// Returns when a fault asks the process to restart without a shutdown.
     pub async fn crash_requested(&self) {
         self.faults.crash.notified().await;
-    }
-
-    /// Recent faults and drills, with the report of one drill if its id is given.
-    pub async fn drills(&self, report_of: Option<u64>) -> Result<Drills, Unavailable> {
-        if !self.has_edition(DRILLS_SINCE).await? {
-            return Ok(Drills::default());
-        }
-        self.query_catalog(query::Drills(report_of.unwrap_or(0))).await
     }
 }

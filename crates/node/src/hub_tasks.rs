@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::{Command, Reply};
-use engine::id::{HubId, PartitionId};
+use engine::id::PartitionId;
+use futures_util::future::BoxFuture;
 use partition::maintenance::Signals;
 use peers::route::Route;
+use runtime::tasks::{Supervisor, TaskSet, join_subtasks};
 use tokio::sync::{Mutex, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 
 use super::{Hub, HubError, Node};
 
@@ -21,7 +23,7 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 /// Starts `task` whenever this node gains a partition's leadership, and drops it when leadership ends. Returns when the
 /// task completes.
-async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
+pub(crate) async fn while_led_here<T: Future<Output = ()>>(route: Route, mut task: impl FnMut() -> T) {
     loop {
         route.until_here(true).await;
         tokio::select! {
@@ -45,7 +47,7 @@ where
             partitions.spawn(while_led_here(route, task));
         }
     }
-    while partitions.join_next().await.is_some() {}
+    join_subtasks(&mut partitions).await;
 }
 
 /// [`for_each_leadership`] for tasks with outside effects, which are dropped while their partition is frozen.
@@ -75,76 +77,65 @@ async fn while_thawed<T: Future<Output = ()>>(
     }
 }
 
-/// Runs `task` for each open hub until `stop`. A task that ends, for example because no partition is open, restarts
-/// after a pause. Closing a hub aborts its task.
-pub async fn for_each_open_hub<T>(
-    node: &Node,
-    stop: impl Future<Output = ()>,
-    mut task: impl FnMut(Arc<Hub>) -> T,
-) where
-    T: Future<Output = ()> + Send + 'static,
-{
-    let mut hubs: BTreeMap<HubId, AbortHandle> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
-    let mut changes = node.hub_changes();
-    let mut stop = std::pin::pin!(stop);
-    loop {
-        let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id(), hub)).collect();
-        hubs.retain(|id, task| {
-            let stays = open.contains_key(id) && !task.is_finished();
-            if !stays {
-                task.abort();
-            }
-            stays
-        });
-        for hub in open.into_values() {
-            hubs.entry(hub.id()).or_insert_with(|| {
-                let task = task(hub);
-                tasks.spawn(async {
-                    task.await;
-                    tokio::time::sleep(AGAIN).await;
-                })
+/// Runs the task "`name` of HUB" for each open hub. One that ends, for example because no partition is open, starts
+/// again after a pause. Closing a hub cancels its task.
+pub fn for_each_open_hub<T: Future<Output = ()> + Send + 'static>(
+    node: &Arc<Node>,
+    tasks: &Supervisor,
+    name: &'static str,
+    task: impl Fn(Arc<Hub>) -> T + Send + Sync + 'static,
+) {
+    spawn_per_hub(node, tasks, name, Arc::new(move |hub| Box::pin(task(hub))));
+}
+
+type HubTask = Arc<dyn Fn(Arc<Hub>) -> BoxFuture<'static, ()> + Send + Sync>;
+
+fn spawn_per_hub(node: &Arc<Node>, tasks: &Supervisor, name: &'static str, task: HubTask) {
+    tasks.spawn(name, &(Arc::clone(node), tasks.clone(), task), move |(node, tasks, task), _| async move {
+        let (mut running, mut changes) = (TaskSet::new(&tasks), node.hub_changes());
+        loop {
+            // A replaced hub keeps its id under another name.
+            let open: BTreeMap<_, _> = node
+                .open_hub_list()
+                .into_iter()
+                .map(|hub| ((hub.id(), hub.name().to_owned()), hub))
+                .collect();
+            running.sync(open.keys().cloned(), |key, tasks| {
+                let context = (Arc::clone(&open[key]), Arc::clone(&task));
+                tasks.spawn(format!("{name} of {}", key.1), &context, |(hub, task), _| async move {
+                    loop {
+                        task(Arc::clone(&hub)).await;
+                        tokio::time::sleep(AGAIN).await;
+                    }
+                });
             });
+            let _open = changes.changed().await;
         }
-        tokio::select! {
-            biased;
-            () = &mut stop => return,
-            _ended = tasks.join_next(), if !tasks.is_empty() => {}
-            _changed = changes.changed() => {}
-        }
-    }
+    });
 }
 
 /// On a single node, follows catalog changes that commit once a full disk has space again, long
-/// after their caller got an unknown outcome. Also opens hubs whose files did not fit. Runs until
-/// `stop`.
-pub async fn follow_late_changes(node: Arc<Node>, stop: impl Future<Output = ()>) {
+/// after their caller got an unknown outcome. Also opens hubs whose files did not fit.
+pub(crate) async fn follow_late_changes(node: Arc<Node>) {
     let room = async || {
         tokio::time::sleep(AGAIN).await;
         while !node.disk_room.look() {
             tokio::time::sleep(AGAIN).await;
         }
     };
-    let following = async {
-        let mut lacks_room = false;
-        loop {
-            tokio::select! {
-                biased;
-                () = node.hubs_in_doubt.notified() => {}
-                () = room(), if lacks_room => {}
-            }
-            lacks_room = loop {
-                match node.follow_hubs().await {
-                    Err(HubError::Unavailable(_)) => tokio::time::sleep(AGAIN).await,
-                    followed => break followed.is_err_and(|error| error.lacks_room()),
-                }
-            };
+    let mut lacks_room = false;
+    loop {
+        tokio::select! {
+            biased;
+            () = node.catalog.hubs_in_doubt.notified() => {}
+            () = room(), if lacks_room => {}
         }
-    };
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = following => {}
+        lacks_room = loop {
+            match node.follow_hubs().await {
+                Err(HubError::Unavailable(_)) => tokio::time::sleep(AGAIN).await,
+                followed => break followed.is_err_and(|error| error.lacks_room()),
+            }
+        };
     }
 }
 
@@ -182,7 +173,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use engine::id::{Epoch, PartitionId};
+    use engine::id::{Epoch, HubId, PartitionId};
     use partition::address::Address;
     use partition::executor::LeadershipListener as _;
     use partition::runner::handle::RunnerHandle;

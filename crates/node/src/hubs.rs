@@ -10,16 +10,14 @@ use engine::catalog::placement::NotPlaced;
 use engine::catalog::{self, HubView, LeasePolicy, Lock, Mode, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
 use partition::core::Halt;
 use partition::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use partition::executor::HubLinks;
 use partition::link_gate::LinkGate;
 use partition::log_writer;
 use partition::mailbox::Admission;
-use partition::messages::{Query, QueryResult, Unavailable};
-use partition::query::{self, TypedQuery};
-use partition::replica::stale_reads::StaleReads;
+use partition::messages::Unavailable;
+use partition::query::TypedQuery;
 use partition::watch::Watchers;
 use peers::bulk::Bulk;
 use peers::fail_fast;
@@ -27,8 +25,6 @@ use peers::route::Route;
 use peers::served_hub::{Claimed, ServedHub};
 use peers::waits::Elsewhere;
 use runtime::observe::codes;
-use runtime::transport::frame::{CatalogMoved, Kind};
-use runtime::transport::links::Lane;
 use storage::{GroupKey, Record};
 use tokio::sync::watch;
 
@@ -195,28 +191,6 @@ impl Node {
         }
     }
 
-    /// Every hub the catalog knows, deleted ones included, by name.
-    pub async fn hubs(&self) -> Result<Vec<HubView>, Unavailable> {
-        self.query_catalog(query::Hubs).await
-    }
-
-    pub(crate) fn query_catalog<Q: TypedQuery>(
-        &self,
-        query: Q,
-    ) -> impl Future<Output = Result<Q::Output, Unavailable>> + Send {
-        self.query_catalog_untyped(query.into()).map(Q::output)
-    }
-
-    fn query_catalog_untyped(&self, query: Query) -> BoxFuture<'_, Result<QueryResult, Unavailable>> {
-        Box::pin(async move {
-            if let Some(scope) = StaleReads::now().filter(|scope| scope.reads_catalog) {
-                let replica = (PartitionId(0), || self.catalog.local());
-                return Box::pin(scope.ask(replica, &self.catalog_admission, query)).await;
-            }
-            self.catalog.route.ask(&self.catalog_admission, query, None).await
-        })
-    }
-
     /// The hubs that are open here, by name.
     pub fn open_hub_list(&self) -> Vec<Arc<Hub>> {
         self.hubs.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
@@ -315,7 +289,7 @@ impl Node {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
             _ => Err(Unavailable::unexpected_reply().into()),
         };
-        opened.inspect_err(|_| self.hubs_in_doubt.notify_one()).map_err(after_change)
+        opened.inspect_err(|_| self.catalog.hubs_in_doubt.notify_one()).map_err(after_change)
     }
 
     /// Applies a plan, then opens and closes the affected hubs.
@@ -336,7 +310,7 @@ impl Node {
         self.after_older_looks().await;
         let followed = self.follow_hubs().await;
         // Another hub may have been deleted while this one was opening.
-        self.hubs_in_doubt.notify_one();
+        self.catalog.hubs_in_doubt.notify_one();
         followed.map(|()| reply).map_err(after_change)
     }
 
@@ -361,7 +335,7 @@ impl Node {
                 node.close_hub(view.id).await;
             }
             // The request that created or undeleted it may be about to open it.
-            node.hubs_in_doubt.notify_one();
+            node.catalog.hubs_in_doubt.notify_one();
             Ok(())
         })
         .await
@@ -432,66 +406,10 @@ impl Node {
         open.chain(closed).chain(recovered).chain(unopened).filter(|hub| *hub != CATALOG).collect()
     }
 
-    pub async fn change_catalog(
-        &self,
-        name: &str,
-        command: catalog::Command,
-    ) -> Result<catalog::Reply, HubError> {
-        let reply = self.change_layout(command).await?;
-        let catalog::Reply::Refused(refusal) = reply else {
-            self.catalog_moved();
-            return Ok(reply);
-        };
-        let name = name.to_owned();
-        Err(match refusal {
-            catalog::Refusal::NotFound => HubError::NotFound(name),
-            catalog::Refusal::Exists => HubError::Exists(name),
-            catalog::Refusal::Deleted => HubError::Deleted(name),
-            catalog::Refusal::NotDeleted => HubError::NotDeleted(name),
-            catalog::Refusal::Invalid => HubError::InvalidName(name),
-            catalog::Refusal::NodeNotFound
-            | catalog::Refusal::NodeRemoved
-            | catalog::Refusal::NodeExists
-            | catalog::Refusal::NodesFull
-            | catalog::Refusal::ReportInvalid
-            | catalog::Refusal::ReportOutdated
-            | catalog::Refusal::ReportsFull
-            | catalog::Refusal::NodeInUse
-            | catalog::Refusal::NodeInvalid
-            | catalog::Refusal::WitnessInvalid
-            | catalog::Refusal::DomainInvalid
-            | catalog::Refusal::PlacementMoved
-            | catalog::Refusal::PlacementInvalid
-            | catalog::Refusal::LeaseChanged
-            | catalog::Refusal::LeaseMoving
-            | catalog::Refusal::LeaseThere
-            | catalog::Refusal::LeaseInvalid
-            | catalog::Refusal::SiteUnknown
-            | catalog::Refusal::SiteDrained
-            | catalog::Refusal::ReturnNotProposed => HubError::NotPlaced(name, refusal),
-            catalog::Refusal::NodesOlder
-            | catalog::Refusal::Locked
-            | catalog::Refusal::PlanOutdated
-            | catalog::Refusal::NeedsApproval
-            | catalog::Refusal::Linked
-            | catalog::Refusal::ApprovedBySelf => HubError::Barred(refusal),
-        })
-    }
-
-    /// Notifies all nodes, including this one, to reread the catalog after a change made through this node.
-    pub fn catalog_moved(&self) {
-        self.peer_handler.catalog_moved();
-        for node in self.peer_handler.connected() {
-            // Nodes that miss this poll shortly afterwards.
-            let moved = Kind::CatalogMoved(CatalogMoved::default());
-            let _sent = self.gateway().links().send(node, Lane::Urgent, moved);
-        }
-    }
-
     /// The handle of a local hub's partition, or of the catalog.
     pub(super) fn member_of(&self, hub: HubId, partition: PartitionId) -> Result<Member, Unavailable> {
         if hub == CATALOG {
-            return Ok(self.catalog.clone());
+            return Ok(self.catalog.member.clone());
         }
         self.hub_here(hub).ok_or(Unavailable::NotLeading)?.member(partition).cloned()
     }
@@ -529,7 +447,7 @@ impl Node {
                 // This hub opens once purging in the others has freed space.
                 Err(error) if error.lacks_room() => {
                     tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "not enough resources to open a task hub; waiting");
-                    self.hubs_in_doubt.notify_one();
+                    self.catalog.hubs_in_doubt.notify_one();
                 }
                 opened => drop(opened?),
             }
@@ -537,11 +455,20 @@ impl Node {
         Ok(())
     }
 
+    /// Ends the logs of these replicas, with one append per WAL.
     pub(super) fn note_destroyed(&self, groups: Vec<GroupKey>) {
-        for group in groups.into_iter().filter(|group| !self.volatile.is_lost(*group)) {
-            let records = vec![Record::Destroyed { group }];
-            let (owner, number, vouch) = (self.next_address(), 0, false);
-            self.log_of(place_of(group).0).send(log_writer::Job::Append { owner, number, records, vouch });
+        let logged = groups.into_iter().filter(|group| !self.volatile.is_lost(*group));
+        let (volatile, durable): (Vec<_>, Vec<_>) =
+            logged.partition(|group| self.volatile.holds(place_of(*group).0));
+        for groups in [volatile, durable] {
+            let Some(log) = groups.first().map(|group| self.log_of(place_of(*group).0)) else { continue };
+            let records = groups.into_iter().map(|group| Record::Destroyed { group }).collect();
+            log.send(log_writer::Job::Append {
+                owner: self.next_address(),
+                number: 0,
+                records,
+                vouch: false,
+            });
         }
     }
 

@@ -1,18 +1,17 @@
-//! Reads the cluster's [`Layout`] from the catalog, and sends commands to the catalog.
+//! Reads the cluster's [`Layout`] from the catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use control::layout::{Layout, ReplicasWanted};
 use engine::catalog::placement::Absent;
-use engine::catalog::{self, ClusterSettings, HubView, NodeView, PlacementView};
+use engine::catalog::{self, HubView, PlacementView};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
-use partition::messages::{Request, Unavailable};
+use partition::messages::Unavailable;
 use partition::query;
 
 use super::Node;
-use super::cluster::leases::steps::BY;
 use super::hub::Hub;
 use super::opening::CATALOG;
 
@@ -28,7 +27,7 @@ const LOOKS_FOR_NEW_NODES: u32 = 40;
 #[derive(Debug)]
 pub(super) struct LastAsked {
     /// The catalog's position *before* the queries, so that the next read detects a concurrent change.
-    position: (u64, u64),
+    pub(crate) position: (u64, u64),
     /// When they were read, by the local clock.
     at: Duration,
     hubs: Vec<HubView>,
@@ -72,7 +71,7 @@ impl Node {
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Concurrently, so that the catalog leader needs only one quorum check.
         let ((cluster_settings, nodes), hubs, mut placements, position) = tokio::try_join!(
-            biased; self.settings_and_nodes(), self.hubs(), self.placements(CATALOG), self.catalog_position()
+            biased; self.catalog.query(query::Nodes), self.hubs(), self.placements(CATALOG), self.catalog.position()
         )?;
         let at = self.platform.clock.monotonic();
         let holds = last.take().filter(|last| {
@@ -99,16 +98,12 @@ impl Node {
         Ok(layout)
     }
 
-    /// The catalog's applied index and state digest. `None` if its leader is too old to report them.
-    async fn catalog_position(&self) -> Result<Option<(u64, u64)>, Unavailable> {
-        let meta = self.query_catalog(query::Meta).await?;
-        Ok((meta.applied.index > 0).then_some((meta.applied.index, meta.digest)))
-    }
-
     async fn placements_of_hubs(&self, hubs: &[HubView]) -> Result<Vec<PlacementView>, Unavailable> {
         let mut placements = Vec::new();
         for some in hubs.chunks(HUBS_AT_ONCE) {
-            let asked = some.iter().map(|hub| self.ask_placements(hub.id, Some(hub.name.clone())));
+            let asked = some.iter().map(|hub| {
+                self.catalog.query(query::Placements { hub: hub.id, name: Some(hub.name.clone()) })
+            });
             placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
         }
         Ok(placements)
@@ -127,7 +122,7 @@ impl Node {
 
     /// The cached layout, with this node's current view of liveness and leaders.
     pub fn layout_heard_last(&self) -> Layout {
-        let layout = Layout::clone(&self.known.borrow());
+        let layout = Layout::clone(&self.catalog.cached());
         self.with_liveness(layout)
     }
 
@@ -179,71 +174,6 @@ impl Node {
         let hubs = self.open_hub_list();
         let hubs = hubs.iter().map(|hub| (hub.name().to_owned(), of_hub(hub)));
         hubs.filter(|(_, partitions)| !partitions.is_empty()).collect()
-    }
-
-    /// Reads the cluster settings.
-    pub async fn cluster_settings(&self) -> Result<ClusterSettings, Unavailable> {
-        Ok(self.settings_and_nodes().await?.0)
-    }
-
-    /// Whether the cluster version has reached `edition`. Asks the catalog unless this node knows that already.
-    pub async fn has_edition(&self, edition: u32) -> Result<bool, Unavailable> {
-        let agreed = self.gateway().agreed();
-        if edition > agreed.edition() {
-            agreed.hear(self.cluster_settings().await?.edition());
-        }
-        Ok(edition <= agreed.edition())
-    }
-
-    async fn settings_and_nodes(&self) -> Result<(ClusterSettings, Vec<NodeView>), Unavailable> {
-        self.query_catalog(query::Nodes).await
-    }
-
-    /// The desired replicas of a hub's partitions. Hub 0 is the catalog.
-    pub async fn placements(&self, hub: HubId) -> Result<Vec<PlacementView>, Unavailable> {
-        self.ask_placements(hub, None).await
-    }
-
-    async fn ask_placements(
-        &self,
-        hub: HubId,
-        name: Option<String>,
-    ) -> Result<Vec<PlacementView>, Unavailable> {
-        self.query_catalog(query::Placements { hub, name }).await
-    }
-
-    /// Proposes a catalog command. All catalog commands go through here.
-    pub async fn change_layout(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
-        // Keep it out of the log: an older node would ignore unknown fields and apply the rest.
-        if !self.has_edition(catalog::since(&command)).await? {
-            return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
-        }
-        // A catalog restored from an older copy would reuse hub ids, and its changes would be lost
-        // with it. Health reports are allowed, because they alert the operators.
-        let is_report = matches!(command, catalog::Command::ReportHealth(_));
-        if !is_report && self.catalog.route.at_home(|_| ()).is_none() {
-            Box::pin(self.unless_older(std::future::ready(Ok(())))).await?;
-        }
-        let request = Request::Catalog(self.numbered(command));
-        let outcome = self.catalog.route.ask(&self.catalog_admission, request, None).await;
-        self.catalog_commands.send_replace(());
-        outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())?.into_catalog()
-    }
-
-    /// Assigns a request id to a caller's command, so that it can be retried on the next leader.
-    fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
-        let is_known = self.gateway().agreed().edition() >= catalog::REQUESTS_SINCE;
-        let request = self.gateway().numbering().next().filter(|_| is_known);
-        // Automatic lease decisions are not retried on the next leader: the old one may have been isolated.
-        let is_asked_for = |audited: &catalog::Audited| {
-            audited.by != BY || matches!(audited.command, Some(catalog::Command::CreateHub(_)))
-        };
-        match &mut command {
-            catalog::Command::Audited(audited) if is_asked_for(audited) => audited.request = request,
-            catalog::Command::ApplyPlan(plan) => plan.request = request,
-            _ => {}
-        }
-        command
     }
 }
 

@@ -6,7 +6,9 @@
 //! [`store_writer`] writes checkpoints. Listeners are in `ingress`.
 
 pub mod access;
+pub mod background;
 pub mod budget;
+pub mod catalog;
 pub mod cluster;
 mod collections;
 mod completions;
@@ -22,6 +24,7 @@ mod hub_names;
 mod hub_schedules;
 mod hub_tasks;
 mod hubs;
+pub mod jobs;
 pub mod layout;
 mod limits;
 mod linked_hubs;
@@ -53,12 +56,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
 
-use engine::id::{HubId, PartitionId};
+use engine::id::HubId;
+use futures_util::future::BoxFuture;
 use partition::address::Delivery;
 use partition::budget::Budget;
 use partition::jobs::{SnapshotJob, StoreJob};
 use partition::log_writer::{self, SharedLog};
-use partition::mailbox::{Admission, Mailbox};
+use partition::mailbox::Mailbox;
 use partition::registry::ReplicaRegistry;
 use partition::replica::backpressure::Backpressure;
 use partition::runner::handle::RunnerHandle;
@@ -66,20 +70,20 @@ use peers::gateway::Gateway;
 use runtime::config::Config;
 use runtime::observe::metrics::Metrics;
 use runtime::observe::traces::Tracer;
+use runtime::tasks::Supervisor;
 use runtime::transport::links::FrameHandler;
 use storage::{GroupKey, GroupLog};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use self::budget::DiskRoom;
+use self::catalog::CatalogClient;
 use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place};
 pub use self::completions::SmallResult;
 pub use self::hub::Hub;
-pub use self::hub_tasks::follow_late_changes;
 pub use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
 pub use self::hubs::{FirstLease, HUB_DEFAULT, HubError};
-use self::layout::Layout;
 use self::member::Member;
 pub use self::opening::tables_file;
 pub use self::start::code_of_system;
@@ -105,8 +109,6 @@ pub struct Node {
     place: Place,
     registry: ReplicaRegistry,
     peer_handler: Arc<PeerHandler>,
-    /// The last layout read from the catalog; empty on a standalone node.
-    known: watch::Sender<Arc<Layout>>,
     /// The hosted services as last read from the catalog.
     pub known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -124,8 +126,8 @@ pub struct Node {
     pub faults: faults::InjectedFaults,
     /// The logs recovered from the WAL for groups that are not open yet.
     recovered: Mutex<BTreeMap<GroupKey, GroupLog>>,
-    catalog: Member,
-    catalog_admission: Admission,
+    catalog: Arc<CatalogClient>,
+    tasks: Supervisor,
     hubs: RwLock<BTreeMap<String, Arc<Hub>>>,
     /// Hubs deleted at run time. They are closed to clients, but their partitions still run.
     closed_hubs: Mutex<BTreeMap<HubId, Arc<Hub>>>,
@@ -138,9 +140,6 @@ pub struct Node {
     /// Counts openings and closings of hubs.
     hub_changes: watch::Sender<u64>,
     outages: watch::Sender<cluster::outages::Outages>,
-    catalog_commands: watch::Sender<()>,
-    /// Notified when a catalog change has an unknown outcome.
-    hubs_in_doubt: tokio::sync::Notify,
 }
 
 impl Node {
@@ -149,7 +148,16 @@ impl Node {
     ///
     /// # Panics
     /// On a single-threaded runtime, because some tasks block on the disk while others must keep running.
-    pub async fn start(
+    pub fn start(
+        config: Config,
+        platform: Platform,
+        metrics: Arc<Metrics>,
+        place: Place,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::start_up(config, platform, metrics, place))
+    }
+
+    async fn start_up(
         config: Config,
         platform: Platform,
         metrics: Arc<Metrics>,
@@ -169,6 +177,7 @@ impl Node {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
             node.gateway().agreed().hear(layout.cluster_settings.edition());
             node.raise_edition(&layout).await;
+            node.catalog.publish(&Arc::new(layout), None);
             node.open_hubs().await?;
             node.ready.send_replace(true);
         }
@@ -180,9 +189,14 @@ impl Node {
         self.gateway().links().are_some()
     }
 
-    /// The last layout read from the catalog; empty on a standalone node.
-    pub fn known(&self) -> watch::Receiver<Arc<Layout>> {
-        self.known.subscribe()
+    /// Reads, changes and watches the catalog.
+    pub fn catalog(&self) -> &Arc<CatalogClient> {
+        &self.catalog
+    }
+
+    /// The node's background tasks. [`Self::stop`] cancels them.
+    pub fn tasks(&self) -> &Supervisor {
+        &self.tasks
     }
 
     /// Whether queries work.
@@ -193,7 +207,7 @@ impl Node {
     /// Whether any request to a partition is pending.
     pub fn busy(&self) -> bool {
         self.open_hub_list().iter().any(|hub| hub.admission.inside() > 0)
-            || self.catalog_admission.inside() > 0
+            || self.catalog.admission.inside() > 0
     }
 
     /// Changes whenever a hub is opened or closed.
@@ -238,6 +252,7 @@ impl Node {
 
     /// Stops everything: nothing acknowledged is lost, and the next start has nothing to replay.
     pub async fn stop(&self) -> Result<(), storage::Error> {
+        self.tasks.shut_down().await;
         self.ready.send_replace(false);
         let mut hubs: Vec<Arc<Hub>> = {
             let mut open = self.hubs.write().unwrap_or_else(PoisonError::into_inner);
@@ -250,7 +265,7 @@ impl Node {
         for member in hubs.iter().flat_map(|hub| &hub.partitions) {
             member.release().await;
         }
-        self.catalog.release().await;
+        self.catalog.member.release().await;
         self.place.gateway.close();
         self.stores.send(StoreJob::Stop);
         self.copies.send(SnapshotJob::Stop);
@@ -284,7 +299,6 @@ impl Node {
         meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
-        let uploads = uploads::UploadBudget::default();
         let (registry, copies) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
@@ -295,6 +309,8 @@ impl Node {
         let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
         let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
         let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
+        let peer_handler = Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing));
+        let catalog = CatalogClient::new(&place.gateway, &peer_handler, &metrics, &platform.disk, directory);
         let mut node = Self {
             tracer: config.tracing.tracer(&platform.clock),
             runners: Vec::new(),
@@ -309,11 +325,11 @@ impl Node {
             disk_room: Arc::new(disk_room),
             volatile: Arc::new(volatile.map_err(system("read the markers of volatile replicas"))?),
             recovered: Mutex::new(recovered.groups),
-            catalog: Member::new(place.gateway.route((opening::CATALOG, PartitionId(0))), uploads.clone()),
-            uploads,
+            catalog: Arc::new(catalog),
+            tasks: Supervisor::new(Arc::clone(&platform.clock)),
+            uploads: uploads::UploadBudget::default(),
             queued: Arc::new(queued),
             faults: faults::InjectedFaults::default(),
-            catalog_admission: Admission::new(ADMITTED_MAX),
             hubs: RwLock::default(),
             closed_hubs: Mutex::default(),
             changing_hubs: tokio::sync::Mutex::new(()),
@@ -322,12 +338,9 @@ impl Node {
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             outages: watch::Sender::default(),
-            catalog_commands: watch::Sender::default(),
-            hubs_in_doubt: tokio::sync::Notify::new(),
-            peer_handler: Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing)),
+            peer_handler,
             registry,
             copies,
-            known: watch::Sender::new(Arc::default()),
             known_services: watch::Sender::default(),
             place,
             config,
@@ -340,8 +353,8 @@ impl Node {
         node.peer_handler.suspects.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
         node.note_destroyed(ended);
-        node.catalog = node.open_catalog()?;
-        node.gateway().serve_catalog(node.catalog.route.clone(), node.catalog_admission.clone());
+        node.open_catalog()?;
+        node.gateway().serve_catalog(node.catalog.member.route.clone(), node.catalog.admission.clone());
         Ok(node)
     }
 }

@@ -1,10 +1,9 @@
-//! Reads and changes the maintenance state of partitions, and reads the catalog's backup state.
+//! Reads and changes the maintenance state of partitions.
 
 use std::sync::Arc;
 
 use engine::catalog::HubView;
-use engine::catalog::backup::{BACKUP_SINCE, Backups, Origin};
-use engine::catalog::recovery::{RECOVERY_SINCE, RecoveryJob};
+use engine::catalog::backup::{BACKUP_SINCE, Origin};
 use engine::id::{Lineage, PartitionId};
 use engine::partition::maintenance::{Cursors, Operation, ParkedId, ParkedMessage};
 use engine::partition::relations::Fact;
@@ -85,22 +84,6 @@ impl Hub {
 }
 
 impl Node {
-    /// The cluster's default backup and its restores.
-    pub async fn backups(&self) -> Result<Backups, Unavailable> {
-        if !self.has_edition(BACKUP_SINCE).await? {
-            return Ok(Backups::default());
-        }
-        Ok(*self.query_catalog(query::Backups).await?)
-    }
-
-    /// Running recoveries and the receipts of recent ones, oldest first.
-    pub async fn recoveries(&self) -> Result<Vec<RecoveryJob>, Unavailable> {
-        if !self.has_edition(RECOVERY_SINCE).await? {
-            return Ok(Vec::new());
-        }
-        self.query_catalog(query::Recoveries).await
-    }
-
     /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
     pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
         let _looking = self.looking_at_hubs.read().await;
@@ -111,14 +94,9 @@ impl Node {
         }
     }
 
-    /// Changes whenever this node has sent a command to the catalog.
-    pub fn catalog_commands(&self) -> watch::Receiver<()> {
-        self.catalog_commands.subscribe()
-    }
-
     /// Makes every node open and close its hubs as the catalog now lists them.
     pub fn refresh_hubs(&self) {
         self.catalog_moved();
-        self.hubs_in_doubt.notify_one();
+        self.catalog.hubs_in_doubt.notify_one();
     }
 }

@@ -28,7 +28,7 @@ use storage::GroupKey;
 
 use super::cluster::Broken;
 use super::founding::{founding_index, is_founding, open_group};
-use super::{Hub, HubError, Member, Node, StartError};
+use super::{Hub, HubError, Node, StartError};
 
 /// The page cache gets one part in this many of the node's cache. The rest caches rows.
 pub(super) const PAGES_PART: usize = 4;
@@ -46,9 +46,7 @@ const FIRST_NODE: NodeId = NodeId(1);
 
 impl Node {
     /// Creates the catalog's handle, and opens its local replica if there is one.
-    pub(super) fn open_catalog(&self) -> Result<Member, StartError> {
-        let route = self.gateway().route((CATALOG, PartitionId(0)));
-        let member = Member::new(route, self.uploads.clone());
+    pub(super) fn open_catalog(&self) -> Result<(), StartError> {
         let has_catalog = !self.recovered_of(|(hub, _)| hub == CATALOG).is_empty();
         if let Some(replica_spec) = self.catalog_spec() {
             // A new catalog would know none of the stored hubs, so they would be deleted.
@@ -56,7 +54,7 @@ impl Node {
                 return Err(StartError::IdentityGone);
             }
             match self.open_partition(CATALOG, Machine::Catalog, &replica_spec, (None, Mode::Conservative)) {
-                Ok(address) => member.opened(address),
+                Ok(address) => self.catalog.member.opened(address),
                 // Other nodes have catalog replicas, and will replace this one.
                 Err(why) if why.is_damage() && self.is_one_of_several() => {
                     stays_closed(CATALOG, PartitionId(0), &why)
@@ -66,7 +64,7 @@ impl Node {
                 }
             }
         }
-        Ok(member)
+        Ok(())
     }
 
     /// The local catalog replica: recovered from the WAL, or created on the first node. Other nodes

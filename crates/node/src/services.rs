@@ -1,22 +1,11 @@
-//! Reads hosted services from the catalog.
+//! Lists the nodes that may host services.
 
 use engine::catalog::NodeView;
-use engine::catalog::services::{SERVICES_SINCE, Service};
-use partition::messages::Unavailable;
-use partition::query;
 
 use super::Node;
 use super::cluster::leases::alone;
 
 impl Node {
-    /// All services by name, including deleted ones.
-    pub async fn services(&self) -> Result<Vec<Service>, Unavailable> {
-        if !self.has_edition(SERVICES_SINCE).await? {
-            return Ok(Vec::new());
-        }
-        self.query_catalog(query::Services).await
-    }
-
     /// The cluster's nodes as last read. A single server is not registered, and appears as `local`.
     pub fn service_hosts(&self) -> Vec<NodeView> {
         if self.is_one_of_several() {

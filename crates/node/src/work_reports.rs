@@ -200,7 +200,7 @@ impl Node {
         if has_worker || report.untaken.is_empty() || lease.moving.is_some() {
             return None;
         }
-        let layout = Arc::clone(&self.known.borrow());
+        let layout = self.catalog.cached();
         let (sites, at) = (self.seen(&layout).eligible(), timestamp(self.clock().wall()));
         let choose = |changes: &[LeaseChange]| {
             choose_standby(lease, changes, report.parties(), &sites, at).map(str::to_owned)

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::backup::BACKUP_SINCE;
-use engine::catalog::{Command, Lock, NodeState, NodeView, RemoveNode, Reply};
+use engine::catalog::{Command, Lock, NodeState, NodeView, RemoveNode};
+use futures_util::future::BoxFuture;
 use node::Node;
-use node::access::audited;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use node::layout::{Layout, VotersOf};
-use partition::messages::Unavailable;
 use runtime::observe::codes;
+use runtime::retry::RetryPolicy;
+use runtime::tasks::Supervisor;
 
 use crate::admin::nodes::check_removal_safe;
 use crate::backup::{BackupError, ObjectStores, set_backup};
@@ -23,42 +25,37 @@ const VOTERS_WAIT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// Runs until `stop`. Returns at once on a node without bootstrap settings.
-pub async fn run(stores: Arc<ObjectStores>, stop: impl Future<Output = ()>) {
-    if stores.node().config().bootstrap.peers.is_empty() {
+/// Starts these jobs, if the node has bootstrap settings.
+pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+    let node = stores.node();
+    if node.config().bootstrap.peers.is_empty() {
         return;
     }
-    let tasks = futures_util::future::join(
-        Box::pin(enable_backup(&stores)),
-        Box::pin(remove_replaced(stores.node())),
-    );
-    tokio::select! {
-        biased;
-        () = stop => {}
-        _ = tasks => {}
-    }
+    JobSpec::on_leader("bootstrap backup")
+        .when(|layout| is_unlocked(layout) && layout.cluster_settings.edition() >= BACKUP_SINCE)
+        .retry(RetryPolicy::new(RETRY_DELAY, RETRY_DELAY_MAX))
+        .spawn(node, tasks, stores, EnableBackup);
+    JobSpec::on_leader("bootstrap cleanup")
+        .when(|layout| is_unlocked(layout) && replaced(layout).is_some())
+        .spawn(node, tasks, node, RemoveReplaced);
 }
 
-async fn wait_until_leading(node: &Node, is_needed: fn(&Layout) -> bool) {
-    let mut known = node.known();
-    loop {
-        let layout = Arc::clone(&known.borrow_and_update());
-        let is_open = !layout.nodes.is_empty() && layout.cluster_settings.lock() != Lock::Locked;
-        if (is_open && is_needed(&layout) && node.leads_catalog()) || known.changed().await.is_err() {
-            return;
-        }
-    }
+fn is_unlocked(layout: &Layout) -> bool {
+    !layout.nodes.is_empty() && layout.cluster_settings.lock() != Lock::Locked
 }
 
-async fn enable_backup(stores: &ObjectStores) {
-    let Some(url) = &stores.node().config().bootstrap.backup else { return };
-    let mut delay = RETRY_DELAY;
-    loop {
-        wait_until_leading(stores.node(), |layout| layout.cluster_settings.edition() >= BACKUP_SINCE).await;
-        let Err(why) = set_default_backup(stores, url).await else { return };
-        tracing::warn!(code = codes::BOOTSTRAP_BACKUP.id, %why, "cannot enable the default backup");
-        tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(RETRY_DELAY_MAX);
+struct EnableBackup(Arc<ObjectStores>);
+
+impl Job for EnableBackup {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            if let Some(url) = &self.0.node().config().bootstrap.backup {
+                set_default_backup(&self.0, url).await.inspect_err(|why| {
+                    tracing::warn!(code = codes::BOOTSTRAP_BACKUP.id, %why, "cannot enable the default backup");
+                })?;
+            }
+            Ok(Next::Done)
+        })
     }
 }
 
@@ -82,30 +79,26 @@ fn replaced(layout: &Layout) -> Option<&NodeView> {
     layout.nodes.iter().find(|old| is_replaced(layout, old))
 }
 
-async fn remove_replaced(node: &Node) {
-    loop {
-        wait_until_leading(node, |layout| replaced(layout).is_some()).await;
-        if let Err(why) = remove_if_safe(node).await {
-            tracing::debug!(%why, "cannot remove a replaced node; retrying");
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-}
+struct RemoveReplaced(Arc<Node>);
 
-async fn remove_if_safe(node: &Node) -> Result<(), Unavailable> {
-    let layout = node.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
-    // Its queued writes were lost with its data.
-    let is_removable =
-        |old: &&NodeView| layout.absent.is_silent(old.id) && check_removal_safe(&layout, old, true).is_ok();
-    let Some(old) = replaced(&layout).filter(is_removable) else { return Ok(()) };
-    let reply =
-        node.change_layout(audited(ACTOR, Command::RemoveNode(RemoveNode { node: old.id.0 }))).await?;
-    if let Reply::Refused(why) = reply {
-        tracing::info!(node = %old.name, %why, "cannot remove a replaced node");
-        tokio::time::sleep(RETRY_DELAY_MAX).await;
-    } else {
-        tracing::info!(node = %old.name, "removed a replaced node after rebuilding its replicas");
-        node.catalog_moved();
+impl Job for RemoveReplaced {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let layout = self.0.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
+            // Its queued writes were lost with its data.
+            let is_removable = |old: &&NodeView| {
+                layout.absent.is_silent(old.id) && check_removal_safe(&layout, old, true).is_ok()
+            };
+            if let Some(old) = replaced(&layout).filter(is_removable) {
+                let command = Command::RemoveNode(RemoveNode { node: old.id.0 });
+                if let Some(why) = self.0.catalog().commit_step(command, Some(ACTOR)).await? {
+                    tracing::info!(node = %old.name, %why, "cannot remove a replaced node");
+                    // Each refusal is an audit event.
+                    return Ok(Next::Pause(RETRY_DELAY_MAX));
+                }
+                tracing::info!(node = %old.name, "removed a replaced node after rebuilding its replicas");
+            }
+            Ok(Next::Pause(RETRY_DELAY))
+        })
     }
-    Ok(())
 }

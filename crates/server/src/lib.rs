@@ -13,14 +13,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture, join};
 use http_api::{Addresses, NodeApi};
 use ingress::auth::tls::{Certificates, Protocol};
 use ingress::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth};
 use ingress::bind::{BindError, bind, bind_if_free};
 use ingress::calls::CallThreads;
 use ingress::grpc::{self, Phase};
-use node::cluster::{Place, leases, watchdog};
+use node::background;
+use node::cluster::{Place, watchdog};
 use node::credentials::Access;
 use node::queued;
 use node::{Node, Platform, StartError};
@@ -32,9 +33,9 @@ use runtime::config::Config;
 use runtime::health;
 use runtime::observe::codes;
 use runtime::observe::metrics::{Certificate, Metrics};
+use runtime::tasks::{DropGuard, Supervisor};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::membership::Membership;
 
@@ -63,7 +64,15 @@ pub struct Server {
     agent: Arc<Agent>,
     addresses: Addresses,
     phase: watch::Sender<Phase>,
-    listeners: JoinSet<()>,
+    /// They end by themselves once `phase` is `Stopped`.
+    listeners: Supervisor,
+    /// Background tasks that run until the node has handed over its partitions.
+    tasks: Supervisor,
+    /// Those of them that start new work, and so end before the drain.
+    until_drain: Supervisor,
+    /// Ends the trace export last, so that it can flush.
+    traces: Supervisor,
+    _cancel_on_drop: [DropGuard; 2],
     /// Set if the node is a cluster member.
     membership: Option<Membership>,
     _calls: CallThreads,
@@ -75,16 +84,16 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Interval between certificate expiry warnings.
 const ENDS_EVERY: Duration = Duration::from_secs(3_600);
 
-/// Interval between dispatch ticks while dispatch has a pending deadline.
-const DISPATCH_TICK: Duration = Duration::from_millis(100);
+/// How often a drain checks for calls in flight.
+const DRAIN_POLL: Duration = Duration::from_millis(100);
 
 impl Server {
     /// Binds the addresses, starts the node, then serves calls. Binding comes first, because an unreachable server
     /// should not touch data. HTTP is served from then on, so that `/readyz` reports "not ready" while the node waits
     /// for its bootstrap peers or replays.
     ///
-    /// An `async fn` is compiled in the crate that polls it. The box keeps the listeners and background tasks in this
-    /// crate, so that the binary's optimisation level does not affect them.
+    /// An `async fn` is compiled in the crate that polls it. Entry points therefore return a box, so that the
+    /// optimisation level of their caller does not affect them.
     pub fn start(config: Config, platform: Platform) -> LocalBoxFuture<'static, Result<Self, Error>> {
         Box::pin(Self::bind_and_serve(config, platform))
     }
@@ -95,7 +104,8 @@ impl Server {
         let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
         let (phase, _) = watch::channel(Phase::Serving);
         let until = |wanted: Phase| reached(phase.subscribe(), wanted);
-        let mut listeners = JoinSet::new();
+        let listeners = Supervisor::new(Arc::clone(&platform.clock));
+        let cancel_listeners = listeners.cancel_on_drop();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
         let doors = Authenticators::new(&config, &platform, api.access())?;
@@ -103,59 +113,77 @@ impl Server {
             let stopped = until(Phase::Stopped);
             let door = doors.of(&listener, Protocol::Http);
             let router = http_api::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
-            listeners.spawn(http_api::serve(listener.socket, router, door, stopped));
+            listeners
+                .spawn_critical("HTTP listener", http_api::serve(listener.socket, router, door, stopped));
         }
         let mut membership = Membership::open(&config, &platform).await?;
         let place =
             membership.as_ref().map_or_else(|| Place::alone(&config.location.site), Membership::place);
         let node = Node::start(config, platform, metrics, place).await?;
+        let _cancel_on_drop = [cancel_listeners, node.tasks().cancel_on_drop()];
+        let (tasks, traces) = (node.tasks().child(), node.tasks().child());
+        let until_drain = tasks.child();
         // After the directory is locked, and before the location is registered.
         node::cluster::location::store(&*node.platform().disk, node.config());
         if let Some(membership) = &mut membership {
-            membership.begin(&node, &mut listeners, until(Phase::Stopped)).await?;
+            membership.begin(&node).await?;
         } else {
-            listeners.spawn(leases::run_alone(Arc::clone(&node), until(Phase::Stopped)));
-            listeners.spawn(node::follow_late_changes(Arc::clone(&node), until(Phase::Stopped)));
+            background::spawn_standalone(&node);
         }
         let stores = ObjectStores::new(Arc::clone(&node));
         let backup = BackupService::new(Arc::clone(&stores));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
-        listeners.spawn(operations::offline::announce::run(Arc::clone(&stores), until(Phase::Stopped)));
-        listeners.spawn(operations::unattended::run(Arc::clone(&stores), until(Phase::Draining)));
-        listeners.spawn(watchdog::run(Arc::clone(&node), until(Phase::Stopped)));
+        tasks.spawn_critical(
+            "operations",
+            Box::pin(operations::offline::announce::run(Arc::clone(&stores), until(Phase::Stopped))),
+        );
+        operations::unattended::spawn(&stores, &until_drain);
+        watchdog::spawn(&node, &tasks);
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
             let door = doors.of(&listener, Protocol::Grpc);
             let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
-            listeners.spawn_on(serving, &calls.handle());
+            let threads = calls.handle();
+            let _entered = threads.enter();
+            listeners.spawn_critical("gRPC listener", Box::pin(serving));
         }
-        listeners.spawn(node::otlp::run(Arc::clone(&node), until(Phase::Stopped)));
+        node::otlp::spawn(&node, &traces, &tasks);
         let agent = Agent::new(Arc::clone(&stores), Arc::clone(api.access()), service_endpoints(&addresses));
-        listeners.spawn(hosting::run(Arc::clone(&agent), until(Phase::Stopped)));
-        listeners.spawn(operations::faults::run(
-            Arc::clone(&stores),
-            grpc_urls(&addresses),
-            until(Phase::Draining),
-        ));
-        doors.watch(&node, &mut listeners, &phase);
-        listeners.spawn(tick_dispatch(Arc::clone(&node), phase.subscribe()));
-        listeners.spawn(events::run(Arc::clone(&node), until(Phase::Stopped)));
-        listeners.spawn(schedules::run(Arc::clone(&node), until(Phase::Draining)));
-        listeners.spawn(retention::run(Arc::clone(&node), until(Phase::Draining)));
-        listeners.spawn(operations::recovery::run(Arc::clone(&stores), until(Phase::Draining)));
-        listeners.spawn(operations::upgrade::run(Arc::clone(&node), until(Phase::Draining)));
+        hosting::spawn(&agent, &tasks);
+        operations::faults::spawn(&stores, grpc_urls(&addresses), &until_drain);
+        doors.watch(&node, &tasks);
+        background::spawn_dispatch_ticks(&node, &tasks);
+        events::spawn(&node, &tasks);
+        schedules::spawn(&node, &until_drain);
+        retention::spawn(&node, &until_drain);
+        tasks.spawn_critical(
+            "operations",
+            Box::pin(operations::recovery::run(Arc::clone(&stores), until(Phase::Draining))),
+        );
+        operations::upgrade::spawn(&node, &until_drain);
         let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
-        listeners.spawn(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped)));
-        listeners.spawn(backup.run(until(Phase::Stopped)));
-        listeners.spawn(queued::run(Arc::clone(&node), until(Phase::Draining)));
-        let (told, stopped) = (Arc::clone(&node), until(Phase::Stopped));
-        listeners.spawn(repeat(ENDS_EVERY, stopped, move || warn_ends(&told)));
-        if let Some(open) = health::open_to_others(node.config()) {
-            let stopped = until(Phase::Stopped);
-            listeners.spawn(repeat(WARN_EVERY, stopped, move || warn_open(&open)));
-        }
-        Ok(Self { node, api, agent, addresses, phase, listeners, membership, _calls: calls })
+        tasks.spawn_critical(
+            "operations",
+            Box::pin(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped))),
+        );
+        tasks.spawn_critical("operations", Box::pin(backup.run(until(Phase::Stopped))));
+        queued::spawn(&node, &until_drain);
+        spawn_warnings(&node, &tasks);
+        Ok(Self {
+            tasks,
+            until_drain,
+            traces,
+            _cancel_on_drop,
+            node,
+            api,
+            agent,
+            addresses,
+            phase,
+            listeners,
+            membership,
+            _calls: calls,
+        })
     }
 
     /// The node behind the listeners.
@@ -191,15 +219,14 @@ impl Server {
         self.membership.as_ref().and_then(Membership::listens)
     }
 
-    /// Returns the panic message once a server task has crashed. The caller must stop the node, which would
+    /// Returns the panic message once a critical task has crashed. The caller must stop the node, which would
     /// otherwise report ready while no longer reconciling or accepting connections.
-    pub async fn broken(&mut self) -> String {
-        while let Some(ended) = self.listeners.join_next().await {
-            if let Err(why) = ended {
-                return why.to_string();
-            }
+    pub async fn broken(&self) -> String {
+        tokio::select! {
+            biased;
+            message = self.listeners.fatal_panic() => message,
+            message = self.tasks.fatal_panic() => message,
         }
-        std::future::pending().await
     }
 
     /// A timeout for [`Self::stop`], which blocks while the disk hangs. It allows two drain timeouts, for work and for
@@ -211,14 +238,19 @@ impl Server {
     }
 
     /// Disconnects workers, finishes calls in flight and stops. All acknowledged writes are on disk.
-    pub async fn stop(mut self) -> Result<(), storage::Error> {
+    pub fn stop(self) -> BoxFuture<'static, Result<(), storage::Error>> {
+        Box::pin(self.drain_and_stop())
+    }
+
+    async fn drain_and_stop(self) -> Result<(), storage::Error> {
         self.agent.shut_down().await;
         self.api.drain();
         self.phase.send_replace(Phase::Draining);
+        self.until_drain.cancel();
         let patience = self.node.config().node.drain_timeout;
         let drained = async {
             while self.node.busy() {
-                tokio::time::sleep(DISPATCH_TICK).await;
+                tokio::time::sleep(DRAIN_POLL).await;
             }
         };
         if tokio::time::timeout(patience, drained).await.is_err() {
@@ -229,10 +261,10 @@ impl Server {
         }
         self.node.hand_over().await;
         self.phase.send_replace(Phase::Stopped);
-        let ended = async { while self.listeners.join_next().await.is_some() {} };
-        if tokio::time::timeout(patience, ended).await.is_err() {
-            self.listeners.shutdown().await;
-        }
+        self.tasks.cancel();
+        let _late =
+            tokio::time::timeout(patience, join(self.listeners.finished(), self.traces.finished())).await;
+        join(self.listeners.shut_down(), self.node.tasks().shut_down()).await;
         if let Some(membership) = &self.membership {
             membership.stop().await;
         }
@@ -290,27 +322,21 @@ impl Authenticators {
     }
 
     /// Keeps certificates and credentials up to date, if any listener uses them.
-    fn watch(self, node: &Arc<Node>, tasks: &mut JoinSet<()>, phase: &watch::Sender<Phase>) {
+    fn watch(self, node: &Arc<Node>, tasks: &Supervisor) {
         let Some([authenticator, _]) = self.guarded else { return };
-        let certificates = Arc::clone(&authenticator.certificates);
-        let stopped = reached(phase.subscribe(), Phase::Stopped);
-        let metrics = Arc::clone(node.metrics());
-        tasks.spawn(repeat(RELOAD_EVERY, stopped, move || {
-            certificates.reload();
-            metrics.certificates.ends(Certificate::Clients, certificates.ends());
-        }));
-        let (access, stopped) =
-            (Arc::clone(&authenticator.access), reached(phase.subscribe(), Phase::Stopped));
-        tasks.spawn(async move {
-            let Some(provider) = access.oidc.get() else { return stopped.await };
-            tokio::select! {
-                biased;
-                () = stopped => {}
-                () = provider.follow_keys() => {}
+        let context = (Arc::clone(&authenticator.certificates), Arc::clone(node.metrics()));
+        tasks.spawn("certificate reload", &context, |(certificates, metrics), _| {
+            repeat(RELOAD_EVERY, move || {
+                certificates.reload();
+                metrics.certificates.ends(Certificate::Clients, certificates.ends());
+            })
+        });
+        tasks.spawn("OIDC keys", &authenticator.access, |access, _| async move {
+            if let Some(provider) = access.oidc.get() {
+                provider.follow_keys().await;
             }
         });
-        let (node, stopped) = (Arc::clone(node), reached(phase.subscribe(), Phase::Stopped));
-        tasks.spawn(async move { authenticator.access.follow(&node, stopped).await });
+        authenticator.access.spawn(node, tasks);
     }
 }
 
@@ -416,16 +442,18 @@ fn warn_ends(node: &Node) {
     }
 }
 
-/// Calls `say` periodically until `stop`.
-async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl FnMut()) {
+fn spawn_warnings(node: &Arc<Node>, tasks: &Supervisor) {
+    tasks.spawn("expiry warnings", node, |node, _| repeat(ENDS_EVERY, move || warn_ends(&node)));
+    if let Some(open) = health::open_to_others(node.config()) {
+        tasks.spawn("exposure warnings", &open, |open, _| repeat(WARN_EVERY, move || warn_open(&open)));
+    }
+}
+
+async fn repeat(every: Duration, action: impl Fn()) {
     let mut interval = tokio::time::interval(every);
-    let mut stop = std::pin::pin!(stop);
     loop {
-        tokio::select! {
-            biased;
-            () = &mut stop => return,
-            _ = interval.tick() => say(),
-        }
+        interval.tick().await;
+        action();
     }
 }
 
@@ -433,31 +461,6 @@ async fn repeat(every: Duration, stop: impl Future<Output = ()>, mut say: impl F
 async fn reached(mut phases: watch::Receiver<Phase>, phase: Phase) {
     // The sender is dropped only with the server.
     drop(phases.wait_for(|now| *now >= phase).await.map(drop));
-}
-
-/// Ticks dispatch while an item has a deadline, such as a redelivery backoff or a slow turn.
-async fn tick_dispatch(node: Arc<Node>, phases: watch::Receiver<Phase>) {
-    let ticking = async {
-        let alarm = node.gateway().alarm();
-        loop {
-            alarm.notified().await;
-            tokio::time::sleep(DISPATCH_TICK).await;
-            node.gateway().catch_up();
-            let now = node.platform().clock.monotonic();
-            for hub in node.open_hub_list() {
-                match hub.dispatch().due() {
-                    Some(due) if due <= now => hub.dispatch().tick(now),
-                    Some(_) => alarm.notify_one(),
-                    None => {}
-                }
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        () = reached(phases, Phase::Stopped) => {}
-        () = ticking => {}
-    }
 }
 
 #[cfg(test)]

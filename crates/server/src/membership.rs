@@ -12,7 +12,8 @@ use engine::catalog::{Command, EDITION_OLDEST, RegisterNode, Reply};
 use engine::id::NodeId;
 use ingress::bind::bind;
 use node::access::audited;
-use node::cluster::{Place, reconciler};
+use node::catalog::CatalogWatch;
+use node::cluster::Place;
 use node::{Node, Platform};
 use operations::unattended::is_replaced;
 use peers::Refusal;
@@ -28,7 +29,6 @@ use runtime::observe::codes;
 use runtime::transport::frame::Frame;
 use runtime::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 
 use crate::Error;
 
@@ -145,13 +145,8 @@ impl Membership {
         Place { founds: self.founds, ..Place::of(Arc::clone(&self.gateway)) }
     }
 
-    /// Starts peer sessions once the node is open, and reconciles with the catalog until `stop`.
-    pub(crate) async fn begin(
-        &mut self,
-        node: &Arc<Node>,
-        tasks: &mut JoinSet<()>,
-        stop: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<(), Error> {
+    /// Starts peer sessions once the node is open, and reconciles with the catalog.
+    pub(crate) async fn begin(&mut self, node: &Arc<Node>) -> Result<(), Error> {
         if self.founds {
             // The new cluster must be durable before the node is marked as having run.
             node.has_founded().await?;
@@ -202,20 +197,12 @@ impl Membership {
         // Cannot fail, because this runs only once.
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
-        let following = reconciler::run(Arc::clone(node), Some(self.about.clone()), stop);
         let leaving = leave_if_removed(Arc::clone(&self.gateway), Arc::clone(&sessions), self.files.clone());
-        let knowing = know(Arc::clone(node), sessions, (self.files.clone(), self.kept.clone()));
-        let all = Box::pin(async move {
-            tokio::select! {
-                biased;
-                () = leaving => {}
-                () = following => {}
-                () = knowing => {}
-                () = renewing => {}
-            }
-        });
-        let node = Arc::clone(node);
-        tasks.spawn(async move { node.watch_following(all).await });
+        let knowing = know(node.catalog().watch(), sessions, (self.files.clone(), self.kept.clone()));
+        node.tasks().spawn_critical("node removal", Box::pin(leaving));
+        node.tasks().spawn_critical("peer list", Box::pin(knowing));
+        node.tasks().spawn_critical("certificate renewal", Box::pin(renewing));
+        node::background::spawn_member(node, Some(self.about.clone()));
         Ok(())
     }
 
@@ -228,7 +215,7 @@ impl Membership {
 }
 
 /// Isolates a removed node permanently, so that it cannot form a quorum with other removed nodes. The process keeps
-/// running, because an operator may still need its queued writes. Never returns.
+/// running, because an operator may still need its queued writes.
 async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files: Files) {
     gateway.until_removed().await;
     if let Ok(Err(why)) = tokio::task::spawn_blocking(move || files.mark_expelled()).await {
@@ -239,7 +226,6 @@ async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files:
         code = codes::PEER_REMOVED.id,
         "this node was removed from the cluster and has stopped serving"
     );
-    std::future::pending().await
 }
 
 /// Tracks the peers' addresses. Uses `at_first` until the catalog has been read.
@@ -247,9 +233,9 @@ fn where_others_are(
     node: &Node,
     at_first: BTreeMap<NodeId, String>,
 ) -> impl Fn() -> BTreeMap<NodeId, String> + Send + use<> {
-    let known = node.known();
+    let catalog = node.catalog().watch();
     move || {
-        let layout = known.borrow();
+        let layout = catalog.layout();
         if layout.is_kept || layout.nodes.is_empty() {
             return at_first.clone();
         }
@@ -267,11 +253,9 @@ fn gone(kept: &NodeRecord, nodes: &BTreeMap<NodeId, String>, last: u64) -> BTree
 }
 
 /// Keeps the sessions' node list current, and persists it for the next start.
-async fn know(node: Arc<Node>, sessions: Arc<Sessions>, (files, mut kept): (Files, NodeRecord)) {
-    let mut known = node.known();
-    drop(node);
-    while known.changed().await.is_ok() {
-        let layout = Arc::clone(&known.borrow_and_update());
+async fn know(mut catalog: CatalogWatch, sessions: Arc<Sessions>, (files, mut kept): (Files, NodeRecord)) {
+    loop {
+        let layout = catalog.next_layout().await;
         if layout.is_kept {
             // It may lack nodes that have joined since.
             continue;

@@ -445,10 +445,10 @@ async fn expired_node_certificate_is_renewed_at_startup_and_its_expiry_reported(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn task_panic_is_reported_and_the_server_stops_gracefully() {
-    let mut server = start().await;
-    server.listeners.spawn(async {});
-    server.listeners.spawn(async { panic!("a bug") });
+async fn critical_task_panic_is_reported_and_the_server_stops_gracefully() {
+    let server = start().await;
+    server.listeners.spawn_critical("finite", Box::pin(async {}));
+    server.tasks.spawn_critical("buggy", Box::pin(async { panic!("a bug") }));
     let said = tokio::time::timeout(DEADLINE, server.broken()).await.expect("it is noticed");
     assert!(said.contains("a bug"), "{said}");
     server.stop().await.expect("an orderly stop");

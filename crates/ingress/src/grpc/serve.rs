@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use node::Node;
 use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use runtime::observe::codes;
@@ -114,7 +115,17 @@ impl Shared {
 }
 
 /// Serves gRPC on a listener until the phase is `Stopped` and every connection has ended.
-pub async fn serve(
+pub fn serve(
+    node: Arc<Node>,
+    listener: TcpListener,
+    options: Options,
+    phase: watch::Receiver<Phase>,
+    door: ListenerAuth,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(listen(node, listener, options, phase, door))
+}
+
+async fn listen(
     node: Arc<Node>,
     listener: TcpListener,
     options: Options,

@@ -111,7 +111,7 @@ impl CacheFile {
 }
 
 /// Reads the layout cache of a node that has not started. `None` if it is missing or unreadable.
-pub(super) fn cached_layout(disk: &dyn Disk, data_dir: &Path) -> Option<Layout> {
+pub(crate) fn cached_layout(disk: &dyn Disk, data_dir: &Path) -> Option<Layout> {
     CacheFile::read(disk, &data_dir.join(LAYOUT_FILE)).ok()??.layout()
 }
 
@@ -175,15 +175,6 @@ impl Node {
 
     fn read_kept(&self) -> std::io::Result<Option<Layout>> {
         Ok(CacheFile::read(&*self.platform.disk, &self.kept_path())?.and_then(CacheFile::layout))
-    }
-
-    /// Falls back to the cache after a restart. Empty if this node has never read the catalog.
-    pub(crate) fn last_accepted_layout(&self) -> Arc<Layout> {
-        let known = Arc::clone(&self.known.borrow());
-        if !known.placements.is_empty() {
-            return known;
-        }
-        tokio::task::block_in_place(|| self.read_kept()).ok().flatten().map_or(known, Arc::new)
     }
 
     /// The cached layout, if there is one and the catalog has not responded since this node started.

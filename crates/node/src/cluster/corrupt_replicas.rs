@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use control::replicas::{ReplicaSpec, replica_to_open};
 use engine::id::{HubId, NodeId, PartitionId};
@@ -94,7 +94,7 @@ impl Node {
     }
 
     fn begin_blank(&self, key: GroupKey, floor: LogId) {
-        let (layout, place @ (id, partition)) = (Arc::clone(&self.known.borrow()), place_of(key));
+        let (layout, place @ (id, partition)) = (self.catalog.cached(), place_of(key));
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
         let Some(replica_spec) = blank_spec(&layout, key, self.gateway().me(), self.leader_of(place)) else {
             return;

@@ -10,29 +10,18 @@ use engine::catalog::health::{About, Finding, Health, Kind, Report, SOURCE_OWN};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use partition::messages::Unavailable;
-use partition::query;
 use runtime::health::{self, Condition};
 use runtime::observe::codes::{self, Weight};
 
 use crate::Node;
 use crate::queued::Trouble;
 
-/// The first cluster version whose catalog stores reports.
-const REPORTS_SINCE: u32 = 3;
 /// The time between self-checks.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// Long enough to tolerate one lost report.
 const TTL: Duration = Duration::from_secs(25);
 
 impl Node {
-    /// The reports of all nodes and watchdogs.
-    pub async fn reports(&self) -> Result<Vec<Report>, Unavailable> {
-        if !self.keeps_reports() {
-            return Ok(Vec::new());
-        }
-        self.query_catalog(query::Reports).await
-    }
-
     /// Nodes whose disk is full or too full for a snapshot, each with its report's expiry time.
     pub(crate) async fn full_disks(&self) -> Result<Vec<(NodeId, Timestamp)>, Unavailable> {
         let full = |report: &Report| {
@@ -44,10 +33,6 @@ impl Node {
         Ok(self.reports().await?.iter().filter_map(full).collect())
     }
 
-    fn keeps_reports(&self) -> bool {
-        self.gateway().agreed().edition() >= REPORTS_SINCE
-    }
-
     /// This node's current conditions, by error code.
     pub fn findings(&self) -> Vec<Finding> {
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
@@ -57,12 +42,12 @@ impl Node {
         };
         let broken = |trouble: Trouble| Condition { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
         let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
-        let standing = standing.chain(self.unreplaced_volatile());
+        let standing = standing.chain(self.unreplaced_volatile()).chain(self.tasks.conditions());
         standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
     }
 
     /// Sends reports periodically. Never returns.
-    pub(super) async fn keep_reporting(&self) {
+    pub(crate) async fn keep_reporting(&self) {
         let mut looks = tokio::time::interval(REPORT_EVERY);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -101,7 +86,7 @@ mod tests {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let (mut known, mut last) = (member.node.known(), None);
-        let raised = known.wait_for(|layout| layout.cluster_settings.edition() >= REPORTS_SINCE);
+        let raised = known.wait_for(|_| member.node.catalog.keeps_reports());
         drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
         assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
         member.node.metrics().log.disk_full.set(1);

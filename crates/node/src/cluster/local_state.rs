@@ -56,7 +56,7 @@ impl LocalState for Node {
     }
 
     fn leads_catalog(&self) -> bool {
-        self.catalog.route.at_home(|_| ()).is_some()
+        self.catalog.is_leader()
     }
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {

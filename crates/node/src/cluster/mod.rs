@@ -1,6 +1,6 @@
 //! The parts of a node that exist because it belongs to a cluster.
 //!
-//! - [`reconciler`] drives the `control` crate. `local_state` supplies its input; `replicas`, `proposals`, [`repair`],
+//! - `reconciler` drives the `control` crate. `local_state` supplies its input; `replicas`, `proposals`, [`repair`],
 //!   `rollback` and `catalog_cache` execute its actions
 //! - `registry`: the open replicas; [`snapshots`]: snapshot transfer; `disk_space`: snapshots that do not fit
 //! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
@@ -26,7 +26,7 @@ pub mod node_lease;
 pub mod outages;
 mod peer_handler;
 mod proposals;
-pub mod reconciler;
+pub(crate) mod reconciler;
 pub mod repair;
 mod replicas;
 pub mod restart;

@@ -323,14 +323,14 @@ impl Node {
 
     /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.
     pub fn seeds_missing(&self) -> (Vec<String>, usize) {
-        let (leasing, layout) = (&self.peer_handler.leasing, Arc::clone(&self.known.borrow()));
+        let (leasing, layout) = (&self.peer_handler.leasing, self.catalog.cached());
         let inside = leasing.lock();
         let name = |id: NodeId| layout.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
         (inside.lease.missing(now(&*leasing.clock)).map(name).collect(), inside.lease.seeds().len())
     }
 
     /// Renews the node lease, and notifies the local replicas when it is gained or lost. Never returns.
-    pub(super) async fn keep_lease(&self) {
+    pub(crate) async fn keep_lease(&self) {
         let leasing = &self.peer_handler.leasing;
         let mut served = false;
         loop {

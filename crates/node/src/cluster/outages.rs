@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// Keeps the declared outages current. Never returns.
-    pub(super) async fn watch_outages(&self) {
+    pub(crate) async fn watch_outages(&self) {
         let (mut groups, mut nodes) = (Onsets(BTreeMap::new()), Onsets(BTreeMap::new()));
         let (started, me) = (self.platform.clock.monotonic(), self.gateway().me());
         loop {

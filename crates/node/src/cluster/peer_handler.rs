@@ -251,7 +251,7 @@ impl Node {
 
     /// Records failures as they happen. Otherwise, while the catalog is down, a failure timeout would start only when
     /// an operator asks for the status.
-    pub(super) async fn keep_listening(&self) {
+    pub(crate) async fn keep_listening(&self) {
         loop {
             let moved = self.peer_handler.heard_moved.notified();
             if self.peer_handler.lock().twins.is_in_doubt() {
@@ -262,7 +262,7 @@ impl Node {
             }
             self.tell_heard();
             self.refuse_twins();
-            let known = Arc::clone(&self.known.borrow());
+            let known = self.catalog.cached();
             self.absent(&known.nodes);
         }
     }

@@ -1,4 +1,4 @@
-//! Drives [`control::Reconciler`] on a real node, and runs the node's other cluster tasks.
+//! Drives [`control::Reconciler`] on a real node.
 //!
 //! A round starts when a node announces a catalog change, and periodically. The driver executes one action at a time
 //! and waits for its result. The decisions and their order are in the `control` crate.
@@ -9,12 +9,11 @@ use std::time::Duration;
 use control::{Action, Event, Layout, Reconciler};
 use engine::catalog::{self, CATALOG, HubView, RegisterNode};
 use engine::id::PartitionId;
+use futures_util::future::BoxFuture;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 use tokio::sync::RwLockReadGuard;
-use tokio::task::JoinSet;
 
-use super::leases;
 use crate::layout::LastAsked;
 use crate::{HubError, Node, StartError};
 
@@ -25,16 +24,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a starting node waits for the catalog before it uses the cached layout.
 const CATALOG_WAIT: Duration = Duration::from_secs(5);
 
-/// Runs the node's cluster tasks until `stop`. `about` is the node's description, to be kept current in the catalog.
-pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future<Output = ()>) {
-    // A separate task, so that disk I/O in a round cannot delay renewal. Dropping the set aborts it.
-    let (mut renewal, renewing) = (JoinSet::new(), Arc::clone(&node));
-    renewal.spawn(async move { renewing.keep_lease().await });
-    // Diagnosis must not wait for that disk either.
-    let watching = Arc::clone(&node);
-    renewal.spawn(async move {
-        tokio::join!(biased; watching.serve_evidence(), watching.serve_restarts(), watching.watch_outages());
-    });
+/// Reconciles under the watchdog, because a round can block on the disk.
+pub(crate) fn run(node: Arc<Node>, about: Option<RegisterNode>) -> BoxFuture<'static, ()> {
+    let (peer_handler, mut task) = (Arc::clone(&node.peer_handler), Box::pin(reconcile(node, about)));
+    Box::pin(std::future::poll_fn(move |context| peer_handler.following.step(|| task.as_mut().poll(context))))
+}
+
+async fn reconcile(node: Arc<Node>, about: Option<RegisterNode>) {
     let rounds = async {
         let mut driver = Driver::new(&node, about);
         loop {
@@ -56,24 +52,9 @@ pub async fn run(node: Arc<Node>, about: Option<RegisterNode>, stop: impl Future
         {
             tracing::debug!(%why, "cannot apply the cached catalog");
         }
-        std::future::pending::<()>().await;
     };
-    tokio::select! {
-        biased;
-        () = stop => {}
-        Some(Err(ended)) = renewal.join_next() => assert!(ended.is_cancelled(), "a cluster task failed: {ended}"),
-        () = Box::pin(rounds) => {}
-        () = node.keep_listening() => {}
-        () = Box::pin(node.report_seed_sets()) => {}
-        () = node.keep_reporting() => {}
-        () = node.keep_suspects() => {}
-        () = leases::run(Arc::clone(&node)) => {}
-        () = leases::failback::run(Arc::clone(&node)) => {}
-        () = Box::pin(leases::follow_driver::run(&node)) => {}
-        () = Box::pin(crate::work_reports::serve(&node)) => {}
-        () = Box::pin(fallback) => {}
-    }
-    renewal.shutdown().await;
+    // One task, because these open the same replicas or wait for the same cache file.
+    tokio::join!(biased; Box::pin(rounds), node.report_seed_sets(), node.keep_suspects(), Box::pin(fallback));
 }
 
 /// Executes the reconciler's actions.
@@ -144,7 +125,7 @@ impl<'a> Driver<'a> {
             },
             Action::OpenReplica(group, spec, hub) => {
                 node.open_replica(group, &spec, hub.as_ref());
-                // Opening takes several syncs, and failure detection and app leases share this task.
+                // Opening takes several syncs, and the watchdog times each poll of this task.
                 tokio::task::yield_now().await;
             }
             Action::HubsSynced => self.hubs_guard = None,
@@ -158,7 +139,7 @@ impl<'a> Driver<'a> {
             Action::MarkEvicted(key) => node.mark_evicted(key),
             Action::Quarantine(key) => node.quarantine(key),
             Action::ReportShortage(step) => events.extend(node.report_shortage(step).await),
-            Action::Publish(layout) => node.publish(layout),
+            Action::Publish(layout) => node.publish(&layout, self.last_read.as_ref()),
             Action::PlanMoves(request) => {
                 events.extend(tokio::task::spawn_blocking(|| request.run()).await.ok())
             }
@@ -174,7 +155,7 @@ impl Node {
     /// on.
     pub async fn has_founded(&self) -> Result<(), StartError> {
         if self.registry.get(CATALOG, PartitionId(0)).is_some() {
-            self.catalog.route.leads().await.map_err(StartError::Catalog)?;
+            self.catalog.member.route.leads().await.map_err(StartError::Catalog)?;
         }
         Ok(())
     }
@@ -202,16 +183,16 @@ impl Node {
         Ok(())
     }
 
-    fn publish(&self, layout: Arc<Layout>) {
+    fn publish(&self, layout: &Arc<Layout>, read: Option<&LastAsked>) {
         if !layout.is_kept {
-            self.known.send_replace(layout);
+            self.catalog.publish(layout, read);
             self.ready.send_replace(true);
             // Newly opened replicas need to learn their hub's owner.
             self.peer_handler.leases_moved.notify_one();
         } else if !self.is_ready() {
             // Otherwise the catalog has responded meanwhile, and its layout is newer than the cache.
             self.ready.send_replace(true);
-            self.known.send_replace(layout);
+            self.catalog.publish(layout, read);
             self.peer_handler.heard_moved.notify_one();
         }
     }

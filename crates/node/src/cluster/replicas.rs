@@ -47,7 +47,7 @@ impl Node {
                 Err(why) => return stays_closed(id, partition, &why),
             };
         tracing::info!(hub = id.0, partition = partition.0, replica = spec.replica.0, "opened a replica");
-        match open_here.as_ref().map_or(Some(&self.catalog), |hub| hub.member(partition).ok()) {
+        match open_here.as_ref().map_or(Some(&self.catalog.member), |hub| hub.member(partition).ok()) {
             Some(member) => member.opened(address),
             None => debug_assert!(false, "a hub has all its partitions"),
         }
@@ -119,6 +119,6 @@ impl Node {
     /// Queries a group's leader for its members and their replication progress.
     pub async fn members_following(&self, (hub, partition): Group) -> Result<MembersReport, Unavailable> {
         let member = self.member_of(hub, partition)?;
-        member.route.query(&self.catalog_admission, query::Members).await
+        member.route.query(&self.catalog.admission, query::Members).await
     }
 }

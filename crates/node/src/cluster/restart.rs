@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// Answers [`Self::restart_replica`] of other nodes. Never returns.
-    pub(super) async fn serve_restarts(self: &Arc<Self>) {
+    pub(crate) async fn serve_restarts(self: &Arc<Self>) {
         CALL.serve(self.gateway(), |request| self.handle_restart(request)).await;
     }
 

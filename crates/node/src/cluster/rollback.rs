@@ -1,35 +1,13 @@
 //! Protects this node from a catalog that was restored from an older copy. [`control::rollback`] has the rules.
 
-use control::Layout;
-use control::rollback::{self, Verdict};
-use engine::catalog::{CATALOG, HubView};
+use engine::catalog::HubView;
 use engine::id::{NodeId, PartitionId};
-use partition::messages::Unavailable;
 use runtime::observe::codes;
 
 use super::Broken;
 use crate::Node;
 
 impl Node {
-    /// Returns the result of a catalog query, or `NotLeading` if the catalog has been rolled back.
-    pub async fn unless_older<T>(
-        &self,
-        query: impl Future<Output = Result<T, Unavailable>>,
-    ) -> Result<T, Unavailable> {
-        if !self.is_one_of_several() {
-            return query.await;
-        }
-        let previous = self.last_accepted_layout();
-        let (result, cluster_settings, placements) =
-            tokio::try_join!(biased; query, self.cluster_settings(), self.placements(CATALOG))?;
-        let mut verdict =
-            rollback::check(&Layout { cluster_settings, placements, ..Layout::default() }, &previous);
-        if let Verdict::Unverified(checkpoint) = verdict {
-            verdict = rollback::verify(&self.audit_events(checkpoint.number - 1, 1).await?, checkpoint);
-        }
-        if verdict == Verdict::Current { Ok(result) } else { Err(Unavailable::NotLeading) }
-    }
-
     pub(super) fn report_rollback(&self, node: Option<NodeId>) {
         if self.metrics.partitions.catalog_older.set(1) == 0 {
             let code = codes::CATALOG_OLDER.id;

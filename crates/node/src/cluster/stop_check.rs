@@ -17,7 +17,7 @@ impl Node {
     /// Checks that every partition, the catalog and the seed nodes keep a quorum without these nodes.
     pub async fn check_stop(&self, stopping: &BTreeSet<NodeId>) -> Result<(), StopBlocker> {
         let Ok(Ok(layout)) = tokio::time::timeout(RESPONSE_WAIT, Box::pin(self.layout())).await else {
-            let size = self.known.borrow().placements.first().map_or(1, |it| it.replicas.len());
+            let size = self.catalog.cached().placements.first().map_or(1, |it| it.replicas.len());
             return Err(StopBlocker { group: "the catalog (unavailable)".to_owned(), size, remaining: 0 });
         };
         stop_check::check(&self.voter_sets(&layout).await, stopping)

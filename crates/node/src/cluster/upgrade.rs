@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use api::UpgradeStatus;
-use engine::catalog::upgrade::{HOLD_VERB as HOLD, UPGRADES_SINCE, Upgrade};
+use engine::catalog::upgrade::{HOLD_VERB as HOLD, Upgrade};
 use engine::catalog::{AuditEventView, EDITION, Outcome};
 use partition::messages::Unavailable;
-use partition::query;
 
 use crate::access::audit_event;
 use crate::{HubError, Node};
@@ -34,14 +33,6 @@ fn this_version() -> String {
 }
 
 impl Node {
-    /// Current and recent rolling upgrades, oldest first.
-    pub async fn upgrades(&self) -> Result<Vec<Upgrade>, Unavailable> {
-        if !self.has_edition(UPGRADES_SINCE).await? {
-            return Ok(Vec::new());
-        }
-        self.query_catalog(query::Upgrades).await
-    }
-
     /// Who holds the cluster version, if anyone does, and the last audit event that was checked.
     pub(super) async fn upgrade_holder(&self) -> Result<(Option<String>, u64), Unavailable> {
         let rolling = self.upgrades().await?.into_iter().find(Upgrade::holds_version).map(|it| it.id);

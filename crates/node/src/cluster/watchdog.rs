@@ -4,8 +4,6 @@
 //! or thread that may block on the disk therefore has a pulse, which this task checks without touching the disk.
 //! `partition::replica::leadership` has the replicas' reaction.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 
 use partition::address::Address;
@@ -13,12 +11,17 @@ use partition::messages::Event;
 use prometheus_client::metrics::gauge::Gauge;
 use runtime::observe::codes;
 use runtime::observe::pulse::LOOKS;
+use runtime::tasks::Supervisor;
 use tokio::time::MissedTickBehavior;
 
 use crate::Node;
 
-/// Watches the node until `stop`. To be run as a task of its own.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+/// Starts the watchdog.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    tasks.spawn("watchdog", node, |node, _| run(node));
+}
+
+async fn run(node: Arc<Node>) {
     let runners = node.runners.iter().map(|runner| ("a runner", runner.pulse()));
     let pulses = [
         ("the log", node.log.pulse()),
@@ -29,13 +32,8 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let mut watched: Vec<_> = pulses.chain(runners).map(|(who, pulse)| (who, pulse.watched())).collect();
     let mut looks = tokio::time::interval(node.config.storage.stall_after / LOOKS);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut stop = pin!(stop);
     loop {
-        tokio::select! {
-            biased;
-            () = &mut stop => return,
-            _ = looks.tick() => {}
-        }
+        looks.tick().await;
         let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.look().then_some(*who));
         node.tell_stalled(&stalled.collect::<Vec<_>>());
         if node.tables_lag() {
@@ -51,12 +49,6 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 }
 
 impl Node {
-    /// Runs the reconciler's task under the watchdog, because it can block on the disk.
-    pub async fn watch_following(&self, following: impl Future<Output = ()>) {
-        let mut following = pin!(following);
-        poll_fn(|context| self.peer_handler.following.step(|| following.as_mut().poll(context))).await;
-    }
-
     fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
         let was_slow = shown.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {

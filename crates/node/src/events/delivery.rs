@@ -16,6 +16,7 @@ use engine::partition::feed::{FeedStatus, LifecycleEvent};
 use partition::messages::Unavailable;
 use runtime::config::Subscription;
 use runtime::observe::codes;
+use runtime::tasks::{Supervisor, join_subtasks};
 use runtime::webhook::envelope::{self, Origin};
 use runtime::webhook::post::Outcome;
 use runtime::webhook::post::{self, Connections};
@@ -39,8 +40,8 @@ struct Shared {
     connections: Connections,
 }
 
-/// Delivers until `stop`.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+/// Starts delivering events.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
     let settings = &node.config().events;
     let by_https = settings
         .subscriptions
@@ -48,17 +49,15 @@ pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
         .chain(&settings.cluster_subscriptions)
         .any(|known| known.url.scheme_str() == Some("https"));
     let connections = post::connect(by_https, settings.posts_max);
-    let mut announcers = JoinSet::new();
     for subscription in &settings.cluster_subscriptions {
-        announcers.spawn(super::outages::announce(
-            Arc::clone(&node),
-            subscription.clone(),
-            connections.clone(),
-        ));
+        let name = format!("cluster events for {}", subscription.name);
+        let context = (Arc::clone(node), subscription.clone(), connections.clone());
+        tasks.spawn(name, &context, |(node, subscription, connections), _| {
+            super::outages::announce(node, subscription, connections)
+        });
     }
-    let shared = Arc::new(Shared { connections, node: Arc::clone(&node) });
-    for_each_open_hub(&node, stop, |hub| serve_hub(Arc::clone(&shared), hub)).await;
-    announcers.shutdown().await;
+    let shared = Arc::new(Shared { connections, node: Arc::clone(node) });
+    for_each_open_hub(node, tasks, "events", move |hub| serve_hub(Arc::clone(&shared), hub));
 }
 
 /// Serves the hub's locally led partitions.
@@ -111,11 +110,12 @@ impl Serving {
         if partition == lease::TOLD_IN && standing.keep > 0 {
             let node = &self.shared.node;
             tokio::join!(
+                join_subtasks(&mut webhook_senders),
                 lease::tell(node, &self.hub, standing.lease),
                 Box::pin(super::apps::watch(node, &self.hub))
             );
         }
-        while webhook_senders.join_next().await.is_some() {}
+        join_subtasks(&mut webhook_senders).await;
         // Nothing more to do in this leadership.
         std::future::pending::<()>().await;
     }

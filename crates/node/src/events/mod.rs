@@ -14,4 +14,4 @@ mod outages;
 mod receiver;
 pub mod sender;
 
-pub use delivery::run;
+pub use delivery::spawn;

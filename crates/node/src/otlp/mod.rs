@@ -11,6 +11,7 @@ use std::time::Duration;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
+use runtime::tasks::Supervisor;
 use tokio::time::{sleep, timeout};
 
 use self::client::{Collector, ExportError};
@@ -24,8 +25,13 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 const FLUSH_WAIT: Duration = Duration::from_secs(1);
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Exports until `stop`. Returns at once if tracing is off.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+/// Starts the export, if tracing is on. Once `producers` is cancelled, the task sends the remaining spans and ends.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor, producers: &Supervisor) {
+    let producers = producers.clone();
+    tasks.spawn("trace export", node, move |node, _| run(node, producers.cancelled()));
+}
+
+async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
     let config = &node.config().tracing;
     for variable in &config.ignored_variables {
         tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, %variable, "ignoring an invalid or unsupported value");

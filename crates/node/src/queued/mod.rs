@@ -22,7 +22,7 @@ use platform::{Clock, Disk};
 use runtime::observe::metrics::PartitionMetrics;
 use tokio::sync::Notify;
 
-pub use self::sending::run;
+pub use self::sending::spawn;
 pub use self::store::FILE;
 pub use self::store::{Ended, Trouble, Write, WriteStatus};
 use self::store::{LIMITS, Store};

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use partition::messages::Unavailable;
 use partition::mutants;
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::store::{Attempt, Ended, Store};
 use super::{Queued, Trouble};
@@ -25,26 +26,26 @@ const AT_ONCE: usize = 32;
 /// Maximum batches per round. Writes may keep arriving, and other partitions wait for the round to end.
 const ROUND_MAX: usize = 256;
 
-/// Sends the node's queued writes until `stop`.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
-    let sending = async {
-        let mut pause = EVERY;
-        loop {
-            tokio::time::sleep(pause).await;
-            let places = node.queued().store().places();
-            let sent = join_all(places.into_iter().map(|place| send(&node, place))).await;
-            pause = if sent.contains(&Ok(true)) { Duration::ZERO } else { EVERY };
-            if let Some(trouble) = sent.into_iter().find_map(Result::err) {
-                tracing::error!(code = codes::QUEUE_BROKEN.id, %trouble, "failed to send queued writes");
-                pause = EVERY_BROKEN;
+/// Starts sending the node's queued writes.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    // Critical, because only a restart of the node marks interrupted attempts as undecided.
+    let node = Arc::clone(node);
+    tasks.spawn_critical(
+        "queued writes",
+        Box::pin(async move {
+            let mut pause = EVERY;
+            loop {
+                tokio::time::sleep(pause).await;
+                let places = node.queued().store().places();
+                let sent = join_all(places.into_iter().map(|place| send(&node, place))).await;
+                pause = if sent.contains(&Ok(true)) { Duration::ZERO } else { EVERY };
+                if let Some(trouble) = sent.into_iter().find_map(Result::err) {
+                    tracing::error!(code = codes::QUEUE_BROKEN.id, %trouble, "failed to send queued writes");
+                    pause = EVERY_BROKEN;
+                }
             }
-        }
-    };
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = sending => {}
-    }
+        }),
+    );
 }
 
 /// Runs one round for a partition. Returns whether more writes could be sent immediately.

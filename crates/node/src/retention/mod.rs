@@ -22,6 +22,7 @@ use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
 
@@ -34,9 +35,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The time between scans of a partition.
 const REST: Duration = Duration::from_secs(10 * 60);
 
-/// Purges until `stop`.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
-    for_each_open_hub(&node, stop, |hub| purge_hub(Arc::clone(&node), hub)).await;
+/// Starts purging.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    let owner = Arc::clone(node);
+    for_each_open_hub(node, tasks, "retention", move |hub| purge_hub(Arc::clone(&owner), hub));
 }
 
 async fn purge_hub(node: Arc<Node>, hub: Arc<Hub>) {

@@ -89,7 +89,9 @@ async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
     let Purger { node, hub, .. } = start(&disk, clock).await;
     begin_and_end(&hub, "young").await;
     let all = u64::try_from(old.len()).expect("a few");
-    run(Arc::clone(&node), until(async || hub.metrics().expired.get() == all)).await;
+    spawn(&node, node.tasks());
+    until(async || hub.metrics().expired.get() == all).await;
+    node.tasks().shut_down().await;
     assert!(!is_there(&hub, "old-0").await);
     assert!(is_there(&hub, "open").await && is_there(&hub, "young").await);
     node.stop().await.expect("an orderly stop");

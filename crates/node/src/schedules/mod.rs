@@ -12,4 +12,4 @@ mod tests;
 mod tick;
 mod ticker;
 
-pub use ticker::run;
+pub use ticker::spawn;

@@ -12,6 +12,7 @@ use engine::partition::schedules::command::{
 };
 use engine::time::Timestamp;
 use futures_util::future::join_all;
+use runtime::tasks::DropGuard;
 use tokio::task::JoinSet;
 
 use crate::Hub;
@@ -21,8 +22,13 @@ const PARTITION: PartitionId = PartitionId(0);
 /// Ticks per schedule, all far in the past.
 const TICKS: u64 = 3;
 
-fn tickers(members: &[Member]) -> JoinSet<()> {
-    members.iter().map(|member| super::run(Arc::clone(&member.node), std::future::pending())).collect()
+fn tickers(members: &[Member]) -> Vec<DropGuard> {
+    let spawn = |member: &Member| {
+        let tasks = member.node.tasks().child();
+        super::spawn(&member.node, &tasks);
+        tasks.cancel_on_drop()
+    };
+    members.iter().map(spawn).collect()
 }
 
 async fn put(hub: &Hub, name: &str, overlap: Overlap) {

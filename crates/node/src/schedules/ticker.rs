@@ -11,6 +11,7 @@ use engine::id::PartitionId;
 use engine::time::Timestamp;
 use partition::messages::Unavailable;
 use partition::query;
+use runtime::tasks::{Supervisor, join_subtasks};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::tick::{AGAIN, Ticks};
@@ -21,9 +22,10 @@ const PAGE_MIN: usize = 2;
 /// The maximum page size.
 const PAGE_MAX: usize = 64;
 
-/// Ticks until `stop`.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
-    for_each_open_hub(&node, stop, |hub| tick_hub(Arc::clone(&node), hub)).await;
+/// Starts firing schedules.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    let owner = Arc::clone(node);
+    for_each_open_hub(node, tasks, "schedules", move |hub| tick_hub(Arc::clone(&owner), hub));
 }
 
 async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
@@ -58,7 +60,7 @@ async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
 
 /// Never returns.
 async fn forget_ended(tasks: &mut JoinSet<()>) {
-    while tasks.join_next().await.is_some() {}
+    join_subtasks(tasks).await;
     std::future::pending().await
 }
 

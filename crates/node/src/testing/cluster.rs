@@ -14,10 +14,8 @@ use replication::Membership;
 use runtime::config::{Loader, Profile};
 use runtime::observe::metrics::Metrics;
 use runtime::testing::cable::Cable;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
-use crate::cluster::{Place, reconciler};
+use crate::cluster::Place;
 use crate::{Hub, Node, Platform, StartError};
 
 /// The timeout for any condition that a test waits for.
@@ -79,8 +77,6 @@ impl Net {
 pub struct Member {
     pub id: NodeId,
     pub node: Arc<Node>,
-    pub following: JoinHandle<()>,
-    pub stop: oneshot::Sender<()>,
     pub disk: platform::fault::SimDisk,
 }
 
@@ -130,13 +126,9 @@ pub async fn try_open(
 pub async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::SimDisk) -> Member {
     let node = open(net, (id, site), &disk).await;
     let (id, site, gateway) = (NodeId(id), node.config().location.site.clone(), Arc::clone(node.gateway()));
-    let (stop, stopped) = oneshot::channel();
-    let following =
-        tokio::spawn(reconciler::run(Arc::clone(&node), Some(RegisterNode { site, ..about(id) }), async {
-            drop(stopped.await);
-        }));
+    crate::background::spawn_member(&node, Some(RegisterNode { site, ..about(id) }));
     net.join(id, gateway);
-    Member { id, node, following, stop, disk }
+    Member { id, node, disk }
 }
 
 pub fn about(id: NodeId) -> RegisterNode {
@@ -184,8 +176,6 @@ impl Member {
     /// Stops the node without notifying its peers, and returns its disk.
     pub async fn end(self, net: &Net) -> platform::fault::SimDisk {
         net.leave(self.id);
-        drop(self.stop);
-        self.following.await.expect("no panic");
         self.node.stop().await.expect("an orderly stop");
         self.disk
     }

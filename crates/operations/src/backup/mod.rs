@@ -82,7 +82,10 @@ impl BackupService {
 
     /// Runs the background tasks until `stop`.
     pub async fn run(self: Arc<Self>, stop: impl Future<Output = ()>) {
-        let archivers = for_each_open_hub(&self.node, stop, |hub| archiver::run_hub(Arc::clone(&self), hub));
+        let service = Arc::clone(&self);
+        for_each_open_hub(&self.node, self.node.tasks(), "backup archiver", move |hub| {
+            archiver::run_hub(Arc::clone(&service), hub)
+        });
         let control = async {
             self.until_in_use().await;
             let (publish, verify, restore) =
@@ -91,7 +94,7 @@ impl BackupService {
         };
         tokio::select! {
             biased;
-            () = archivers => {}
+            () = stop => {}
             () = control => {}
         }
         self.tasks.clear();

@@ -3,7 +3,7 @@
 //! Expiry needs neither the catalog nor the caller, because a fault may cut this node off from both.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::{HubId, NodeId, PartitionId};
@@ -13,9 +13,9 @@ use node::cluster::restart::ClosedReplica;
 use node::faults::{ActiveFault, FaultEffect};
 use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::hosting::{self, StopMode};
@@ -50,21 +50,23 @@ pub(super) async fn call(node: &Node, to: NodeId, call: Call) -> Option<Status> 
     CALL.call(node.gateway(), to, &call, wait).await
 }
 
-/// Answers [`call`]. Never returns.
-pub(super) async fn serve(node: &Arc<Node>, grpc: Vec<String>) {
-    let agent = &Agent { node, grpc, tasks: Mutex::default() };
-    CALL.serve(node.gateway(), |call| agent.handle(call)).await;
+/// Starts answering [`call`].
+pub(super) fn spawn(node: &Arc<Node>, grpc: Vec<String>, tasks: &Supervisor) {
+    let agent = Arc::new(Agent { node: Arc::clone(node), grpc, tasks: tasks.clone() });
+    tasks.spawn("fault calls", &agent, |agent, _| async move {
+        CALL.serve(agent.node.gateway(), |call| agent.handle(call)).await;
+    });
 }
 
-struct Agent<'a> {
-    node: &'a Arc<Node>,
+struct Agent {
+    node: Arc<Node>,
     grpc: Vec<String>,
-    tasks: Mutex<JoinSet<()>>,
+    tasks: Supervisor,
 }
 
 type Outcome = Result<(), String>;
 
-impl Agent<'_> {
+impl Agent {
     async fn handle(&self, call: Call) -> Status {
         let enabled = self.node.config().faults.enabled;
         let error = match call {
@@ -75,7 +77,7 @@ impl Agent<'_> {
                 .await
                 .map_or_else(|_| Some("it is shutting down".to_owned()), Result::err),
             Call::Stop(id) => {
-                set_active(self.node, id, None);
+                set_active(&self.node, id, None);
                 None
             }
         };
@@ -86,14 +88,14 @@ impl Agent<'_> {
     /// Starts the task that lives as long as the fault. The receiver yields once the fault is in effect.
     fn spawn(&self, fault: api::Fault, effect: FaultEffect) -> oneshot::Receiver<Outcome> {
         let ((applied, outcome), (keep, stopped)) = (oneshot::channel(), oneshot::channel());
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        while tasks.try_join_next().is_some() {}
         set_active(
-            self.node,
+            &self.node,
             fault.id,
             Some(ActiveFault { fault: fault.clone(), effect: effect.clone(), _keep: keep }),
         );
-        tasks.spawn(hold(Arc::clone(self.node), fault, effect, applied, stopped));
+        // After a panic, only a restart of the node would end the fault.
+        self.tasks
+            .spawn_critical("fault", Box::pin(hold(Arc::clone(&self.node), fault, effect, applied, stopped)));
         outcome
     }
 }

@@ -2,16 +2,21 @@
 //!
 //! The catalog leader does this, so a killed client and a finished one are cleaned up by the same code.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::DrillKind;
+use control::Layout;
 use engine::catalog::Command;
 use engine::catalog::backup::{ChangeLink, LinkStep};
 use engine::catalog::drills::{Drill, DrillState, DrillStep, Drills};
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::Node;
 use node::access::audited;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::{record, stop};
 use crate::admin::drills::last_failure;
@@ -21,46 +26,40 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in audit events.
 const CALLER: &str = "drill_cleanup";
 
-/// Polls only while a drill is not cleaned up. Never returns.
-pub(super) async fn run(stores: &ObjectStores) {
-    let mut seen = 0;
-    loop {
-        seen = next_version(stores.node(), seen).await;
-        while !Box::pin(round(stores)).await {
-            seen = tokio::time::timeout(POLL_EVERY, next_version(stores.node(), seen)).await.unwrap_or(seen);
-        }
+pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+    let (node, has_drills) = (stores.node(), |layout: &Layout| layout.cluster_settings.drills_version > 0);
+    JobSpec::on_every_node("drill metrics").when(has_drills).spawn(node, tasks, node, ExportMetrics);
+    JobSpec::on_leader("drill cleanup").when(has_drills).spawn(node, tasks, stores, Cleanup);
+}
+
+struct ExportMetrics(Arc<Node>);
+
+impl Job for ExportMetrics {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let all = self.0.catalog().drills(None).await?;
+            export(&self.0, &all);
+            Ok(Next::Idle)
+        })
     }
 }
 
-async fn next_version(node: &Node, seen: u64) -> u64 {
-    let (mut known, mut commands) = (node.known(), node.catalog_commands());
-    loop {
-        let mut version = known.borrow_and_update().cluster_settings.drills_version;
-        if !node.is_one_of_several() {
-            version = Box::pin(node.cluster_settings()).await.map_or(seen, |it| it.drills_version);
-        }
-        if version != seen {
-            return version;
-        }
-        // The senders are fields of the node.
-        let _open = if node.is_one_of_several() { known.changed().await } else { commands.changed().await };
-    }
-}
+struct Cleanup(Arc<ObjectStores>);
 
-/// Returns whether nothing is left to do.
-async fn round(stores: &ObjectStores) -> bool {
-    let node = stores.node();
-    let Ok(all) = node.drills(None).await else { return false };
-    export(node, &all);
-    for drill in &all.drills {
-        if !drill.is_cleaned
-            && node.leads_catalog()
-            && let Err(why) = Box::pin(advance(stores, &all, drill)).await
-        {
-            tracing::debug!(drill = drill.id, %why, "the cleanup of a drill is postponed");
-        }
+impl Job for Cleanup {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let (all, mut next) = (self.0.node().catalog().drills(None).await?, Ok(Next::Idle));
+            for drill in &all.drills {
+                if !drill.is_cleaned {
+                    // A drill that fails does not hold up the others.
+                    let outcome = Box::pin(advance(&self.0, &all, drill)).await;
+                    next = next.and(outcome.map(|()| Next::Poll(POLL_EVERY)));
+                }
+            }
+            Ok(next?)
+        })
     }
-    all.drills.iter().all(|it| it.is_cleaned)
 }
 
 async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(), BackupError> {

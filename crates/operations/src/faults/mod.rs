@@ -12,33 +12,26 @@ mod plan;
 
 use std::sync::Arc;
 
+use engine::catalog::Refusal;
 use engine::catalog::drills::DrillStep;
-use engine::catalog::{Refusal, Reply};
-use node::access::audited;
 use node::{HubError, Node};
+use runtime::tasks::Supervisor;
 
 pub use self::coordinator::{list, start, stop};
 use crate::backup::{BackupError, ObjectStores};
 
-/// Serves fault injection and cleans up after drills until `stop`. `grpc` holds the URLs of this node's listeners.
-pub async fn run(stores: Arc<ObjectStores>, grpc: Vec<String>, stop: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = Box::pin(agent::serve(stores.node(), grpc)) => {}
-        () = Box::pin(cleanup::run(&stores)) => {}
-    }
+/// Starts serving fault injection and cleaning up after drills. `grpc` holds the URLs of this node's listeners.
+pub fn spawn(stores: &Arc<ObjectStores>, grpc: Vec<String>, tasks: &Supervisor) {
+    agent::spawn(stores.node(), grpc, tasks);
+    cleanup::spawn(stores, tasks);
 }
 
 /// Commits a step. Returns `false` if another change has overtaken it.
 async fn record(node: &Node, step: DrillStep, by: &str) -> Result<bool, BackupError> {
-    let is_audited = step.audit_text().is_some();
-    let command = if is_audited { audited(by, step.into()) } else { step.into() };
-    match Box::pin(node.change_layout(command)).await? {
-        Reply::Refused(Refusal::PlanOutdated | Refusal::NotFound) => return Ok(false),
-        Reply::Refused(why) => return Err(HubError::Barred(why).into()),
-        _ if is_audited => node.catalog_moved(),
-        _ => {}
+    let audit_as = step.audit_text().map(|_| by);
+    match node.catalog().commit_step(step.into(), audit_as).await? {
+        None => Ok(true),
+        Some(Refusal::PlanOutdated | Refusal::NotFound) => Ok(false),
+        Some(why) => Err(HubError::Barred(why).into()),
     }
-    Ok(true)
 }

@@ -63,7 +63,7 @@ pub async fn delete(node: &Node, name: &str, purge: bool, by: &str) -> Result<Se
     check(std::slice::from_ref(&service), &command)?;
     commit(node, command, by).await?;
     service.assignments.clear();
-    service.deleted.get_or_insert(partition::clock::timestamp(node.clock().wall()).into());
+    service.deleted.get_or_insert(node.now().into());
     Ok(service)
 }
 

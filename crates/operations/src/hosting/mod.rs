@@ -15,6 +15,10 @@ mod status;
 
 use std::sync::Arc;
 
+use control::Layout;
+use node::jobs::JobSpec;
+use runtime::tasks::Supervisor;
+
 pub use self::agent::{Agent, Endpoint, Endpoints, shim};
 pub use self::calls::{StopMode, logs, restart};
 pub use self::changes::{create, delete, plan, scale, undelete};
@@ -24,14 +28,20 @@ pub use self::status::{describe, find, find_host, health, instances, isolation_n
 /// Separates the cause of a failure from the process's output, which may contain secrets or payloads.
 pub const LAST_OUTPUT: &str = "; last output: ";
 
-/// Runs this node's hosting tasks until `stop`, then kills any process that [`Agent::shut_down`] has left.
-pub async fn run(agent: Arc<Agent>, stop: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = Box::pin(calls::serve(&agent)) => {}
-        () = Box::pin(follower::run(&agent)) => {}
-        () = Box::pin(scheduler::run(&agent.node)) => {}
-    }
-    agent.abort();
+/// Starts this node's hosting tasks.
+pub fn spawn(agent: &Arc<Agent>, tasks: &Supervisor) {
+    let (node, has_services) = (&agent.node, |layout: &Layout| layout.cluster_settings.services_version > 0);
+    tasks.spawn("service calls", agent, |agent, _| async move { calls::serve(&agent).await });
+    JobSpec::on_every_node("service assignments").when(has_services).spawn(
+        node,
+        tasks,
+        agent,
+        follower::Follower::new,
+    );
+    JobSpec::on_leader("service scheduler").when(has_services).spawn(
+        node,
+        tasks,
+        node,
+        scheduler::Scheduling::new,
+    );
 }

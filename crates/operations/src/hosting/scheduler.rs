@@ -4,45 +4,50 @@
 //! timeouts, so an instance is replaced late rather than needlessly.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::Command;
 use engine::catalog::services::placement::{Host, HostState, choose};
 use engine::catalog::services::{AssignService, Service};
 use engine::id::NodeId;
+use futures_util::future::BoxFuture;
 use node::Node;
+use node::jobs::{Job, JobError, Next};
 
 use super::calls::{SurveyedHost, survey};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(node: &Node) {
-    let (mut known, mut scheduler) = (node.known_services.subscribe(), Scheduler::default());
-    loop {
-        let is_needed = known.borrow_and_update().iter().any(|it| it.deleted.is_none());
-        if is_needed && node.leads_catalog() {
-            let hosts = survey(node).await;
-            scheduler.observe(&hosts, node.platform().clock.monotonic());
-            let commands = scheduler.plan(&known.borrow(), &hosts, node.config().hosting.replace_after);
-            propose(node, commands).await;
-        } else {
-            scheduler = Scheduler::default();
-        }
-        tokio::select! {
-            biased;
-            _changed = known.changed() => {}
-            () = tokio::time::sleep(ROUND_INTERVAL), if is_needed => {}
-        }
+pub(super) struct Scheduling {
+    node: Arc<Node>,
+    scheduler: Scheduler,
+}
+
+impl Scheduling {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        Self { node, scheduler: Scheduler::default() }
     }
 }
 
-async fn propose(node: &Node, commands: Vec<AssignService>) {
-    for command in commands {
-        // A deposed leader may be the node that was cut off. The next round repeats a failed proposal.
-        if !node.leads_catalog() || node.change_layout(Command::AssignService(command)).await.is_err() {
-            return;
-        }
-        node.catalog_moved();
+impl Job for Scheduling {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let (node, catalog) = (&self.node, self.node.catalog());
+            let services = catalog.unless_older(catalog.services()).await?;
+            if services.iter().all(|it| it.deleted.is_some()) {
+                self.scheduler = Scheduler::default();
+                return Ok(Next::Idle);
+            }
+            let hosts = survey(node).await;
+            self.scheduler.observe(&hosts, node.platform().clock.monotonic());
+            for command in self.scheduler.plan(&services, &hosts, node.config().hosting.replace_after) {
+                // A refusal means that the service has changed, which starts another round.
+                catalog.propose(Command::AssignService(command)).await?;
+                catalog.announce_change();
+            }
+            Ok(Next::Poll(ROUND_INTERVAL))
+        })
     }
 }
 

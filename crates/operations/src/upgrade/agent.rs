@@ -4,19 +4,22 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use control::upgrade::{check_batch, restart_due};
 use engine::catalog::upgrade::Upgrade;
 use engine::id::NodeId;
+use futures_util::future::BoxFuture;
 use node::Node;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use super::binaries::{Binaries, Failure, Trial};
-use super::feed::Feed;
+use super::driver::{has_upgrades, next_round};
 
 const CALL: NodeCall<Question, Report> = NodeCall::json(Service::Upgrade);
 
@@ -47,25 +50,56 @@ pub(super) fn attempt(upgrade: &Upgrade) -> String {
     format!("{}-{}.{}", upgrade.id, upgrade.progress.attempt.seconds, upgrade.progress.attempt.nanos)
 }
 
-struct Agent<'a> {
-    node: &'a Node,
-    binaries: &'a Binaries,
+struct Agent {
+    node: Arc<Node>,
+    binaries: Binaries,
+    /// Notified once another binary is selected.
+    switched: Notify,
     is_stopping: AtomicBool,
     failure: Mutex<Option<Failure>>,
 }
 
 /// Returns once another binary is selected. The caller must then stop the node and hand over to the launcher.
-pub async fn run(node: &Node, binaries: &Binaries) {
+pub fn run(node: &Arc<Node>, binaries: Binaries) -> BoxFuture<'static, ()> {
     let failure = Mutex::new(binaries.selection().ok().flatten().and_then(|it| it.failure));
-    let agent = &Agent { node, binaries, is_stopping: AtomicBool::new(false), failure };
-    tokio::select! {
-        biased;
-        () = CALL.serve(node.gateway(), |question| agent.report(question)) => std::future::pending::<()>().await,
-        () = Box::pin(agent.follow()) => {}
+    let agent = Arc::new(Agent {
+        node: Arc::clone(node),
+        binaries,
+        switched: Notify::new(),
+        is_stopping: AtomicBool::new(false),
+        failure,
+    });
+    let tasks = node.tasks().child();
+    tasks.spawn("upgrade calls", &agent, |agent, _| async move {
+        CALL.serve(agent.node.gateway(), |question| agent.report(question)).await;
+    });
+    JobSpec::on_every_node("upgrade agent").when(has_upgrades).spawn(node, &tasks, &agent, Follow);
+    let guard = tasks.cancel_on_drop();
+    Box::pin(async move {
+        agent.switched.notified().await;
+        drop(guard);
+    })
+}
+
+struct Follow(Arc<Agent>);
+
+impl Job for Follow {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let upgrades = self.0.node.catalog().upgrades().await?;
+            if let Some(upgrade) = upgrades.iter().rfind(|it| it.is_cluster())
+                && self.0.follow(upgrade).await
+            {
+                self.0.switched.notify_one();
+                return Ok(Next::Done);
+            }
+            self.0.is_stopping.store(false, Ordering::SeqCst);
+            Ok(next_round(&upgrades))
+        })
     }
 }
 
-impl Agent<'_> {
+impl Agent {
     fn failure(&self) -> Option<Failure> {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -80,38 +114,28 @@ impl Agent<'_> {
         Some(Report { running, is_ready, failure: self.failure(), inspected })
     }
 
-    async fn follow(&self) {
-        let mut feed = Feed::new(self.node);
-        loop {
-            let upgrades = feed.read().await.unwrap_or_default();
-            let Some(upgrade) = upgrades.iter().rfind(|it| it.is_cluster()) else { continue };
-            // The catalog has answered, so this binary is able to receive a rollback.
-            if let Err(error) = self.binaries.confirm(upgrade) {
-                tracing::warn!(code = codes::UPGRADE_BINARY_REJECTED.id, %error, "cannot update the launcher's files");
-            }
-            let attempt = attempt(upgrade);
-            if !upgrade.is_active()
-                || upgrade.is_external()
-                || self.failure().is_some_and(|it| it.attempt == attempt)
-            {
-                continue;
-            }
-            match Box::pin(self.switch(upgrade)).await {
-                Ok(true) => return,
-                Ok(false) => {}
-                Err(error) => {
-                    let reason = format!("cannot install the binary: {error}");
-                    *self.failure.lock().unwrap_or_else(PoisonError::into_inner) =
-                        Some(Failure { attempt, reason });
-                }
-            }
-            self.is_stopping.store(false, Ordering::SeqCst);
+    /// Returns whether it has selected another binary.
+    async fn follow(&self, upgrade: &Upgrade) -> bool {
+        // The catalog has answered, so this binary is able to receive a rollback.
+        if let Err(error) = self.binaries.confirm(upgrade) {
+            tracing::warn!(code = codes::UPGRADE_BINARY_REJECTED.id, %error, "cannot update the launcher's files");
         }
+        let attempt = attempt(upgrade);
+        if !upgrade.is_active()
+            || upgrade.is_external()
+            || self.failure().is_some_and(|it| it.attempt == attempt)
+        {
+            return false;
+        }
+        Box::pin(self.switch(upgrade)).await.unwrap_or_else(|error| {
+            let reason = format!("cannot install the binary: {error}");
+            *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(Failure { attempt, reason });
+            false
+        })
     }
 
-    /// Returns whether it has selected another binary.
     async fn switch(&self, upgrade: &Upgrade) -> io::Result<bool> {
-        let (node, me, running) = (self.node, self.node.gateway().me().0, self.binaries.running().await?);
+        let (node, me, running) = (&self.node, self.node.gateway().me().0, self.binaries.running().await?);
         let Some(member) = restart_due(upgrade, me, running) else { return Ok(false) };
         let wanted = if member.upgraded { &upgrade.target } else { &member.previous };
         self.binaries.stage(&upgrade.binary, wanted).await?;

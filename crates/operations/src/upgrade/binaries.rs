@@ -60,7 +60,7 @@ pub struct Failure {
 }
 
 /// The binaries of one node.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Binaries {
     dir: PathBuf,
     /// `upgrade.binary_dir`

@@ -1,58 +1,88 @@
 //! Steps the active upgrade on the catalog leader, and updates the metrics on every node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::UpgradeState;
+use control::Layout;
 use control::upgrade::Controller;
 use engine::catalog::Command;
 use engine::catalog::upgrade::{Progress, UpdateUpgrade, Upgrade};
+use futures_util::future::BoxFuture;
 use node::access::audited;
 use node::cluster::leases::steps::BY;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use node::{HubError, Node};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
-use super::feed::Feed;
 use super::observe::observe;
 use super::view;
 
-/// Drives rolling upgrades until `stop`.
-pub async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = Box::pin(drive(&node)) => {}
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// Starts driving rolling upgrades.
+pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    JobSpec::on_every_node("upgrade metrics").when(has_upgrades).spawn(node, tasks, node, ExportMetrics);
+    JobSpec::on_leader("upgrade")
+        .when(has_upgrades)
+        .spawn(node, tasks, node, |node| Driver { node, controller: Controller::default() });
+}
+
+pub(super) fn has_upgrades(layout: &Layout) -> bool {
+    layout.cluster_settings.upgrades_version > 0
+}
+
+fn running(upgrades: &[Upgrade]) -> Option<&Upgrade> {
+    upgrades.iter().find(|it| it.is_active() && !it.progress.paused)
+}
+
+/// Polls only while an upgrade is running.
+pub(super) fn next_round(upgrades: &[Upgrade]) -> Next {
+    running(upgrades).map_or(Next::Idle, |_| Next::Poll(POLL_EVERY))
+}
+
+struct ExportMetrics(Arc<Node>);
+
+impl Job for ExportMetrics {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let upgrades = self.0.catalog().upgrades().await?;
+            if let Some(current) = view::current(&upgrades) {
+                let members = &current.progress.members;
+                let upgraded = members.iter().filter(|it| it.upgraded).count();
+                self.0.metrics().upgrades.set(
+                    view::state(current).as_str(),
+                    upgraded,
+                    members.len() - upgraded,
+                );
+            }
+            Ok(Next::Idle)
+        })
     }
 }
 
-async fn drive(node: &Node) {
-    let (mut feed, mut controller) = (Feed::new(node), Controller::default());
-    loop {
-        let upgrades = feed.read().await.unwrap_or_default();
-        if let Some(current) = view::current(&upgrades) {
-            let members = &current.progress.members;
-            let upgraded = members.iter().filter(|it| it.upgraded).count();
-            node.metrics().upgrades.set(view::state(current).as_str(), upgraded, members.len() - upgraded);
-        }
-        let running =
-            upgrades.iter().find(|it| it.is_active() && !it.progress.paused && node.leads_catalog());
-        // Time without observations must count neither as healthy nor as unhealthy.
-        let Some(upgrade) = running else {
-            controller = Controller::default();
-            continue;
-        };
-        if let Err(why) = Box::pin(step(node, &mut controller, upgrade)).await {
-            tracing::debug!(upgrade = upgrade.id, %why, "an upgrade step is postponed");
-            controller = Controller::default();
-        }
-    }
+struct Driver {
+    node: Arc<Node>,
+    controller: Controller,
 }
 
-async fn step(node: &Node, controller: &mut Controller, upgrade: &Upgrade) -> Result<(), HubError> {
-    let seen = Box::pin(observe(node, upgrade)).await?;
-    if let Some(progress) = controller.step(upgrade, &seen, node.now()) {
-        store(node, upgrade, progress, BY).await?;
+impl Job for Driver {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            // Only a complete round keeps it: time without observations is neither healthy nor unhealthy.
+            let (node, mut controller) = (&self.node, std::mem::take(&mut self.controller));
+            let upgrades = node.catalog().upgrades().await?;
+            if let Some(upgrade) = running(&upgrades) {
+                let seen = Box::pin(observe(node, upgrade)).await?;
+                if let Some(progress) = controller.step(upgrade, &seen, node.now()) {
+                    store(node, upgrade, progress, BY).await?;
+                }
+                self.controller = controller;
+            }
+            Ok(next_round(&upgrades))
+        })
     }
-    Ok(())
 }
 
 /// Proposes new progress. A change of state is audited under the name `by`.

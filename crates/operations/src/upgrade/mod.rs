@@ -7,7 +7,6 @@
 pub mod agent;
 pub mod binaries;
 mod driver;
-mod feed;
 mod gate;
 mod health;
 mod observe;
@@ -20,7 +19,7 @@ use node::HubError;
 use partition::messages::Unavailable;
 use runtime::observe::codes::Code;
 
-pub use self::driver::run;
+pub use self::driver::spawn;
 pub use self::gate::next_step;
 pub use self::requests::{finalize, intervene, show, status};
 pub use self::start::{upgrade_cluster, upgrade_service};

@@ -67,7 +67,7 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let _unheeded = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
     // SIGXFSZ would kill the process silently. With a handler, the write fails and is reported.
     let _unheeded = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
-    let mut server = tokio::select! {
+    let server = tokio::select! {
         biased;
         started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
         () = told(&mut interrupt, &mut terminate) => return Ok(Stopped::Exit(Exit::Interrupted)),
@@ -101,7 +101,7 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
         () = told(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
         () = node.crash_requested() => Err(crash()),
         said = server.broken() => Err(trouble::broken(&said)),
-        () = Box::pin(agent::run(&node, binaries)) => Ok(Stopped::Restart),
+        () = agent::run(&node, binaries.clone()) => Ok(Stopped::Restart),
     };
     drop(node);
     endpoints.remove(data);

@@ -313,7 +313,7 @@ async fn queued_events_arrive_once_and_in_order_even_if_one_was_already_applied(
     two.cable.swallow_outcomes(false);
     two.mend();
     let node = Arc::clone(&two.gateway.node);
-    let sending = tokio::spawn(queued::run(Arc::clone(&node), std::future::pending()));
+    queued::spawn(&node, node.tasks());
     let is_done = |write: &(u64, queued::Write, WriteStatus)| write.2 == WriteStatus::Ended(Ended::Done);
     let sent = async {
         while !node.queued().list().iter().all(is_done) {
@@ -321,7 +321,6 @@ async fn queued_events_arrive_once_and_in_order_even_if_one_was_already_applied(
         }
     };
     tokio::time::timeout(Duration::from_secs(60), sent).await.expect("they are sent");
-    sending.abort();
     let (turn, _) = two.leader.worker(everything()).await.turn().await;
     let names = turn.new_events.iter().filter_map(|event| match &event.event_type {
         Some(proto::history_event::EventType::EventRaised(raised)) => Some(raised.name.as_str()),

@@ -26,7 +26,7 @@ async fn heard(hub: &Hub, is: impl Fn(&Lease) -> bool) -> Lease {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     let bench = Bench::new().await;
-    let leases = tokio::spawn(leases::run_alone(Arc::clone(&bench.node), std::future::pending()));
+    node::background::spawn_standalone(&bench.node);
     let hub = bench.node.hub("default").await.expect("a hub");
     let mut unnamed = come(&bench, "").await.expect("nobody has named an app");
     bench.start("a", "hello").await;
@@ -67,7 +67,5 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     heard(&hub, |lease| lease.policy.other_apps() == OtherApps::StandBy).await;
     let waits = come(&bench, "laptop").await.expect("it may wait");
     drop((own, unnamed, waits, hub));
-    leases.abort();
-    drop(leases.await);
     bench.stop().await;
 }

@@ -38,7 +38,7 @@ const HEALTH_WAIT: Duration = Duration::from_secs(5);
 const SECONDS_MAX: u32 = 30;
 
 /// Runs the failback controller. Never returns.
-pub(in crate::cluster) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(node: Arc<Node>) {
     let (there, seen) = watch::channel(BTreeMap::new());
     // Separate loops, because a site can fail and return during one check.
     tokio::join!(watch_sites(&node, there), send_hubs_back(&node, seen));
@@ -48,7 +48,7 @@ pub(in crate::cluster) async fn run(node: Arc<Node>) {
 async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration>>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let (layout, now) = (Arc::clone(&node.known.borrow()), node.platform.clock.monotonic());
+        let (layout, now) = (node.catalog.cached(), node.platform.clock.monotonic());
         let seen = node.seen(&layout);
         there.send_modify(|there| {
             there.retain(|site, _| seen.sites().any(|known| known == site));
@@ -145,7 +145,7 @@ impl Node {
         let (_, changes) = self.lease_and_changes(hub.id()).await.ok()?;
         let site = lease.policy.preferred.as_deref()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
-        let layout = Arc::clone(&self.known.borrow());
+        let layout = self.catalog.cached();
         let prospect = self.prospect(hub, &layout, Party { site, app: &lease.app }).await;
         // The site's replicas may have been replaced during its outage. It then lacks the whole log.
         let has_rows = |at| !replicas_at(&layout, (hub, PartitionId(at)), site).is_empty();

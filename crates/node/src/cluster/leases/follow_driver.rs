@@ -8,17 +8,20 @@ use std::time::Duration;
 
 use engine::catalog::{self, Command, FOLLOW_WORKERS_SINCE, Lease};
 use engine::id::HubId;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use partition::clock::timestamp;
 use partition::dispatch::Sighting;
 use partition::messages::Unavailable;
 use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::follow::{Finding, OwnerWatch, Poll, fail_over};
 use super::steps::BY;
 use crate::Node;
 use crate::access::audited;
+use crate::jobs::{Job, JobError, JobSpec, Next};
 use crate::survey::Survey;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -33,22 +36,31 @@ const PRESENCE: Survey<(), BTreeMap<u32, Vec<Sighting>>> = Survey {
     },
 };
 
-/// Answers polls, and polls while this node leads the catalog. Never returns.
-pub(in crate::cluster) async fn run(node: &Node) {
-    let polling = async {
-        let mut watches = BTreeMap::new();
-        loop {
-            tokio::time::sleep(POLL_EVERY).await;
-            let has_sites = node.known.borrow().nodes.windows(2).any(|pair| pair[0].site != pair[1].site);
-            if has_sites && node.leads_catalog() && node.gateway().agreed().edition() >= FOLLOW_WORKERS_SINCE
-            {
-                poll_once(node, &mut watches).await;
-            } else {
-                watches.clear();
+/// Answers polls, and polls while this node leads the catalog of a cluster with several sites.
+pub(crate) fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
+    tasks.spawn("worker presence calls", node, |node, _| async move { PRESENCE.serve(&node).await });
+    JobSpec::on_leader("worker presence")
+        .spawn(node, tasks, node, |node| FollowWorkers { node, watches: BTreeMap::new() });
+}
+
+struct FollowWorkers {
+    node: Arc<Node>,
+    watches: BTreeMap<u32, OwnerWatch>,
+}
+
+impl Job for FollowWorkers {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async {
+            let layout = self.node.catalog.cached();
+            let has_sites = layout.nodes.windows(2).any(|pair| pair[0].site != pair[1].site);
+            if !has_sites || layout.cluster_settings.edition() < FOLLOW_WORKERS_SINCE {
+                self.watches.clear();
+                return Ok(Next::Idle);
             }
-        }
-    };
-    tokio::join!(PRESENCE.serve(node), polling);
+            poll_once(&self.node, &mut self.watches).await;
+            Ok(Next::Pause(POLL_EVERY))
+        })
+    }
 }
 
 async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
@@ -56,7 +68,7 @@ async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
     let leases: Vec<Lease> =
         node.open_hub_list().iter().filter_map(|hub| hub.lease().borrow().clone()).collect();
     let answers = PRESENCE.ask_all(node, &(), ANSWER_WAIT).await;
-    let layout = Arc::clone(&node.known.borrow());
+    let layout = node.catalog.cached();
     let sites = node.seen(&layout).eligible();
     let (now, at) = (node.platform.clock.monotonic(), timestamp(node.clock().wall()));
     let common = Poll { sightings: &[], sites: &sites, timeout: node.config.lease.silence_max, now, at };

@@ -17,7 +17,7 @@ use crate::{Hub, Node};
 impl Node {
     /// Sets the gauges of leases.
     pub(crate) fn measure_leases(&self) {
-        let layout = Arc::clone(&self.known.borrow());
+        let layout = self.catalog.cached();
         let (heard, me) = (self.peer_handler.connected(), self.gateway().me());
         let silent = layout.nodes.iter().filter(|node| node.id != me && !heard.contains(&node.id)).count();
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));

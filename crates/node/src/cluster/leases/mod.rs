@@ -6,9 +6,9 @@
 //! [`follow`] starts a failover when the site is up but has no workers.
 
 mod controller;
-pub(super) mod failback;
+pub(crate) mod failback;
 pub mod follow;
-pub(super) mod follow_driver;
+pub(crate) mod follow_driver;
 mod metrics;
 mod pause;
 pub mod preflight;
@@ -26,7 +26,6 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 use partition::dispatch::Owner;
 use partition::messages::{Event, Unavailable};
-use partition::query;
 use partition::runner::handle::BatchGuard;
 
 use self::pause::Pauses;
@@ -35,22 +34,12 @@ use self::steps::Watch;
 use crate::Node;
 use crate::layout::Layout;
 
-/// Manages the leases of a single-node deployment until `stop`. It has no failover, but a hub can be handed over to
-/// another app.
-pub async fn run_alone(node: Arc<Node>, stop: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = run(node) => {}
-    }
-}
-
 /// The time between passes when no change is announced.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The interval on the node that advances a move, and on all nodes while a move is due.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Runs lease passes. Never returns.
-pub(super) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(node: Arc<Node>) {
     let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
     let mut is_news = true;
     loop {
@@ -97,10 +86,10 @@ impl Node {
         pauses: &mut Pauses,
         is_news: bool,
     ) -> Result<(), Unavailable> {
-        let mut layout = Arc::clone(&self.known.borrow());
+        let mut layout = self.catalog.cached();
         if !self.is_one_of_several() {
             let alone = alone(self.gateway().me(), self.gateway().site());
-            layout = Arc::new(Layout { nodes: vec![alone], ..Layout::clone(&layout) });
+            layout = Arc::new(Layout { nodes: vec![alone], ..Layout::default() });
         }
         self.tell_heard();
         let (connected, left) = self.peer_handler.there();
@@ -142,16 +131,6 @@ impl Node {
     /// Whether a move can make progress. That of a deleted hub waits until the hub is restored.
     fn moves_any(&self, leases: &[Lease]) -> bool {
         leases.iter().any(|lease| lease.moving.is_some() && self.open_hub_of(HubId(lease.hub)).is_some())
-    }
-
-    pub fn leads_catalog(&self) -> bool {
-        self.catalog.route.at_home(|_| ()).is_some()
-    }
-
-    /// Reads all app leases from the catalog.
-    pub async fn leases(&self) -> Result<Vec<Lease>, Unavailable> {
-        self.metrics.leases.messages.inc();
-        self.query_catalog(query::Leases).await
     }
 
     /// Passes each hub's owner to the local replicas, and its policy to dispatch.

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog::{self, Lease, LeaseChange};
-use engine::id::{HubId, NodeId};
+use engine::catalog::{self, Lease};
+use engine::id::NodeId;
 use partition::messages::Unavailable;
-use partition::query;
 
 use crate::Node;
 use crate::layout::{Layout, drained};
@@ -37,15 +36,6 @@ impl LeaseStatus {
 }
 
 impl Node {
-    /// Reads a hub's lease, then its recent changes, oldest first. In that order, a move that has just completed
-    /// appears in the changes.
-    pub async fn lease_and_changes(&self, hub: HubId) -> Result<(Lease, Vec<LeaseChange>), Unavailable> {
-        self.metrics.leases.messages.inc();
-        let leases = self.query_catalog(query::Lease { hub }).await?;
-        let lease = leases.into_iter().find(|lease| lease.hub == hub.0).unwrap_or_default();
-        Ok((lease, self.query_catalog(query::LeaseChanges { hub }).await?))
-    }
-
     /// Proposes a lease change, and notifies the catalog leader immediately.
     pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
         let reply = self.change_layout(command).await?;

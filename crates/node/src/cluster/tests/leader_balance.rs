@@ -139,7 +139,7 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let (members, hub) = three(&net).await;
     drop(hub);
     let mut members = Vec::from(members);
-    let leads = members.iter().position(|member| member.node.catalog.route.at_home(|_| ()).is_some());
+    let leads = members.iter().position(|member| member.node.catalog.is_leader());
     let leader = members.remove(leads.expect("one of them has just answered"));
     let node = &members[0].node;
     let mut known = node.known();

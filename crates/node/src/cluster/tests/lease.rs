@@ -130,7 +130,7 @@ async fn query_for_one_lease_does_not_return_the_others() {
     member.has_voters(1).await;
     let hub =
         member.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is created").id();
-    let leases = member.node.query_catalog(query::Lease { hub }).await.unwrap();
+    let leases = member.node.catalog.query(query::Lease { hub }).await.unwrap();
     assert_eq!(leases.iter().map(|lease| lease.hub).collect::<Vec<_>>(), [hub.0]);
     member.end(&net).await;
     net.cable.unplug();

@@ -150,14 +150,15 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     let disk = first.end(&net).await;
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
-    let (mut known, access) = (third.node.known(), Access::default());
+    let (mut known, access) = (third.node.known(), Arc::new(Access::default()));
+    access.spawn(&third.node, third.node.tasks());
     let knows_ann = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
         while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {
             often.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, access.follow(&third.node, knows_ann)).await.expect("it remembers");
+    tokio::time::timeout(PATIENCE, knows_ann).await.expect("it remembers");
     assert!(known.borrow().is_kept);
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
@@ -268,8 +269,7 @@ async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
     // The node misses the removal of the hub with this name, as if it happened through another node.
-    drop(first.stop);
-    first.following.await.expect("no panic");
+    first.node.tasks().shut_down().await;
     let delete = catalog::Command::DeleteHub(catalog::DeleteHub { name: "orders".to_owned() });
     let remove = catalog::Command::RemoveHub(catalog::RemoveHub { name: "orders".to_owned() });
     for command in [delete, remove] {
@@ -287,8 +287,7 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     let net = Net::new();
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     first.has_voters(1).await;
-    drop(first.stop);
-    first.following.await.expect("no panic");
+    first.node.tasks().shut_down().await;
     // The reconciler yields after opening each replica, and reaches this hub before "orders".
     let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
     let node = Arc::clone(&first.node);

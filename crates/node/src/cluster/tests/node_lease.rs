@@ -13,7 +13,7 @@ async fn hubs_keep_serving_through_a_catalog_stall_longer_than_any_lease() {
     let hub = members[1].hub().await;
     for member in &members {
         member.serves(true).await;
-        member.node.catalog.release().await;
+        member.node.catalog.member.release().await;
     }
     // The worker connects while the catalog is already down.
     let mut tasks = tokio::task::JoinSet::new();

@@ -75,7 +75,10 @@ impl BackupService {
     /// Runs the background tasks of links until `stop`. `listens` stands in for an unset `link.address`.
     pub async fn run_links(self: Arc<Self>, listens: String, stop: impl Future<Output = ()>) {
         self.links.address.get_or_init(|| self.node.config().link.address.clone().unwrap_or(listens));
-        let gates = for_each_open_hub(&self.node, stop, |hub| gatekeeper::run(Arc::clone(&self), hub));
+        let service = Arc::clone(&self);
+        for_each_open_hub(&self.node, self.node.tasks(), "link gatekeeper", move |hub| {
+            gatekeeper::run(Arc::clone(&service), hub)
+        });
         let control = async {
             self.until_in_use().await;
             futures_util::future::join(Box::pin(runner::supervise(&self)), Box::pin(self.discover_links()))
@@ -83,7 +86,7 @@ impl BackupService {
         };
         tokio::select! {
             biased;
-            () = gates => {}
+            () = stop => {}
             () = Box::pin(self.serve_stagers()) => {}
             () = Box::pin(self.serve_queue_checks()) => {}
             () = Box::pin(control) => {}

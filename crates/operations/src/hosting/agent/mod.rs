@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use engine::catalog::services::Service;
 use node::Node;
 use node::credentials::Access;
-use tokio::task::JoinSet;
+use runtime::tasks::DropGuard;
 
 pub use self::environment::{Endpoint, Endpoints};
 use self::output::Page;
@@ -41,7 +41,7 @@ pub struct Agent {
 struct Slot {
     instance: Arc<Instance>,
     /// Dropping it kills the process.
-    _supervisor: JoinSet<()>,
+    _supervisor: DropGuard,
 }
 
 impl Agent {
@@ -76,9 +76,12 @@ impl Agent {
     }
 
     fn open_slot(self: &Arc<Self>, service: &str) -> Slot {
-        let (instance, mut task) = (Arc::new(Instance::new(service, &self.node)), JoinSet::new());
-        task.spawn(supervisor::run(Arc::clone(self), Arc::clone(&instance)));
-        Slot { instance, _supervisor: task }
+        let (instance, tasks) = (Arc::new(Instance::new(service, &self.node)), self.node.tasks().child());
+        let context = (Arc::clone(self), Arc::clone(&instance));
+        tasks.spawn(format!("service instance {service}"), &context, |(agent, instance), _| {
+            supervisor::run(agent, instance)
+        });
+        Slot { instance, _supervisor: tasks.cancel_on_drop() }
     }
 
     pub(super) fn report(&self) -> HostReport {
@@ -106,11 +109,7 @@ impl Agent {
             }
         };
         if tokio::time::timeout(self.node.config().node.drain_timeout, stopped).await.is_err() {
-            self.abort();
+            self.slots().clear();
         }
-    }
-
-    pub(super) fn abort(&self) {
-        self.slots().clear();
     }
 }

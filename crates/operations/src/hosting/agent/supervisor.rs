@@ -13,6 +13,7 @@ use api::{ServiceInstance, ServiceInstanceState as State};
 use engine::catalog::services::{Definition, ServiceVersion};
 use node::Node;
 use runtime::observe::{codes, rfc3339};
+use runtime::retry::RetryPolicy;
 use tokio::sync::watch;
 
 use super::environment::{self, Prepared};
@@ -22,8 +23,7 @@ use super::workspace::Workspace;
 use super::{Agent, StopMode, probe};
 use crate::hosting::LAST_OUTPUT;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const RESTART: RetryPolicy = RetryPolicy::new(Duration::from_millis(100), Duration::from_secs(30));
 /// An instance that stays ready this long has recovered, and its backoff starts over.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Without a probe, a process is ready once it has run this long.
@@ -98,8 +98,7 @@ pub(super) async fn run(agent: Arc<Agent>, instance: Arc<Instance>) {
         }
         if let Some(version) = &version {
             let status = ServiceInstance { version: version.number, ..ServiceInstance::default() };
-            let mut supervisor =
-                Supervisor { agent: &agent, instance: &instance, status, backoff: BACKOFF_MIN };
+            let mut supervisor = Supervisor { agent: &agent, instance: &instance, status, failures: 0 };
             Box::pin(supervisor.keep_running(version, &mut desired)).await;
         } else {
             instance.status.send_replace(None);
@@ -115,7 +114,8 @@ struct Supervisor<'a> {
     agent: &'a Agent,
     instance: &'a Instance,
     status: ServiceInstance,
-    backoff: Duration,
+    /// Since the instance last recovered.
+    failures: u32,
 }
 
 impl Supervisor<'_> {
@@ -127,13 +127,14 @@ impl Supervisor<'_> {
             (self.status.pid, self.status.address, self.status.started_at) = (None, None, None);
             let Err(why) = outcome else { continue };
             let service = self.instance.service.as_str();
+            self.failures = self.failures.saturating_add(1);
+            let backoff = RESTART.delay(self.failures, None);
             let cause = why.split(LAST_OUTPUT).next().unwrap_or_default();
-            tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, backoff = ?self.backoff, "a service instance failed");
+            tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, ?backoff, "a service instance failed");
             self.agent.node.metrics().hosting.count_failure(service);
             self.status.restarts = self.status.restarts.saturating_add(1);
             self.publish_failure(State::Backoff, why);
-            drop(tokio::time::timeout(self.backoff, desired.changed()).await);
-            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+            drop(tokio::time::timeout(backoff, desired.changed()).await);
         }
     }
 
@@ -212,7 +213,7 @@ impl Supervisor<'_> {
 
     fn publish_ready(&mut self, ready_for: Duration) {
         if ready_for >= STABLE_AFTER {
-            (self.status.failing, self.backoff) = (false, BACKOFF_MIN);
+            (self.status.failing, self.failures) = (false, 0);
         }
         self.publish(State::Ready);
     }

@@ -1,0 +1,73 @@
+//! A node's access to the catalog, wherever its leader is: `reads`, `commands` and the `watch`.
+//!
+//! Methods return boxed futures, so that they are compiled once and do not enlarge their callers' futures.
+
+mod commands;
+mod reads;
+mod watch;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use engine::catalog::CATALOG;
+use engine::id::PartitionId;
+use partition::mailbox::Admission;
+use peers::gateway::Gateway;
+use platform::Disk;
+use runtime::observe::metrics::Metrics;
+use tokio::sync::Notify;
+
+pub use self::watch::CatalogWatch;
+use self::watch::Published;
+use crate::ADMITTED_MAX;
+use crate::cluster::PeerHandler;
+use crate::member::Member;
+use crate::uploads::UploadBudget;
+
+/// Reads, changes and watches the catalog.
+#[derive(Debug)]
+pub struct CatalogClient {
+    pub(crate) member: Member,
+    pub(crate) admission: Admission,
+    gateway: Arc<Gateway>,
+    peer_handler: Arc<PeerHandler>,
+    metrics: Arc<Metrics>,
+    /// With `data_dir`, locates the layout cache.
+    disk: Arc<dyn Disk>,
+    data_dir: PathBuf,
+    published: Published,
+    /// Notified when the open hubs may differ from the catalog's, for example after an unknown outcome.
+    pub(crate) hubs_in_doubt: Notify,
+}
+
+impl CatalogClient {
+    pub(crate) fn new(
+        gateway: &Arc<Gateway>,
+        peer_handler: &Arc<PeerHandler>,
+        metrics: &Arc<Metrics>,
+        disk: &Arc<dyn Disk>,
+        data_dir: PathBuf,
+    ) -> Self {
+        Self {
+            member: Member::new(gateway.route((CATALOG, PartitionId(0))), UploadBudget::default()),
+            admission: Admission::new(ADMITTED_MAX),
+            gateway: Arc::clone(gateway),
+            peer_handler: Arc::clone(peer_handler),
+            metrics: Arc::clone(metrics),
+            disk: Arc::clone(disk),
+            data_dir,
+            published: Published::default(),
+            hubs_in_doubt: Notify::new(),
+        }
+    }
+
+    /// Whether this node leads the catalog.
+    pub fn is_leader(&self) -> bool {
+        self.member.route.at_home(|_| ()).is_some()
+    }
+
+    /// Whether this node knows a leader and holds its node lease.
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.member.route.is_led() && self.gateway.serves()
+    }
+}
