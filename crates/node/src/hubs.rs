@@ -17,7 +17,6 @@ use partition::link_gate::LinkGate;
 use partition::log_writer;
 use partition::mailbox::Admission;
 use partition::messages::Unavailable;
-use partition::query::TypedQuery;
 use partition::watch::Watchers;
 use peers::bulk::Bulk;
 use peers::fail_fast;

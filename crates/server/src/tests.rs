@@ -397,19 +397,16 @@ async fn every_metric_changes_in_a_run_or_is_exempt() {
 }
 
 #[tokio::test]
-async fn open_node_warning_repeats_until_shutdown() {
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+async fn open_node_warning_repeats() {
     let (said, mut heard) = tokio::sync::mpsc::channel(1);
-    let stopped = async { drop(stopped.await) };
-    let repeating = tokio::spawn(repeat(Duration::from_millis(1), stopped, move || {
+    let repeating = tokio::spawn(repeat(Duration::from_millis(1), move || {
         // The receiver is dropped at the end of the test.
         let _gone = said.try_send(());
     }));
     for _ in 0..3 {
         heard.recv().await.expect("it is said once more");
     }
-    drop(stop);
-    tokio::time::timeout(DEADLINE, repeating).await.expect("in time").expect("no panic");
+    repeating.abort();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,5 @@
 //! Tests of ticks that wait for a previous run, on three nodes without workers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::id::PartitionId;
@@ -13,7 +12,6 @@ use engine::partition::schedules::command::{
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use runtime::tasks::DropGuard;
-use tokio::task::JoinSet;
 
 use crate::Hub;
 use crate::testing::cluster::{Member, Net, instance, start, three, until};

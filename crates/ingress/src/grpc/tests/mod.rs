@@ -25,7 +25,7 @@ mod other_apps;
 mod payloads;
 mod whole;
 
-use node::cluster::{Place, reconciler};
+use node::cluster::Place;
 use node::{Node, Platform};
 use runtime::config::{Loader, Profile};
 use runtime::observe::metrics::Metrics;

@@ -2,7 +2,6 @@
 
 use engine::catalog::{Command, Lease, LeasePolicy, MoveLease, OtherApps, SetLeasePolicy};
 use node::Hub;
-use node::cluster::leases;
 use runtime::observe::codes;
 
 use super::*;

@@ -135,10 +135,9 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     assert_eq!(first.node.layout_heard_last().absent.failed, BTreeSet::from([third.id]));
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
 
-    let Member { id, node, following, stop, disk } = third;
+    let Member { id, node, disk } = third;
     net.leave(id);
-    drop(stop);
-    following.await.expect("no panic");
+    node.tasks().shut_down().await;
     disk.fail_syncs(0);
     assert!(node.stop().await.is_err(), "such a log is not closed");
     drop(node);
