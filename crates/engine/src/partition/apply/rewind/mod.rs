@@ -4,6 +4,7 @@
 //! for the old execution are stale. The next turn has no new event: replay alone reschedules the
 //! removed steps. Workers receive no rewind event, because some SDKs throw on it.
 
+mod final_timers;
 mod retries;
 pub(super) mod unfail;
 
@@ -63,11 +64,11 @@ fn rewind(
     let children = state.children(&instance)?;
     let rows: Vec<ChildRow> = children.iter().map(|(_, row)| row.clone()).collect();
     let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
-    let RewoundHistory { mut history, awaited } = match unfail(state.whole_history(&instance)?, &rows, passed)
-    {
-        Ok(kept) => kept,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
+    let RewoundHistory { mut history, awaited } =
+        match unfail(state.whole_history(&instance)?, &rows, passed, state.edition) {
+            Ok(kept) => kept,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
     state.unlist_finished(&instance)?;
     begin_again(state, &mut instance)?;
     let rewound = ExecutionRewound { reason: reason.map(str::to_owned), ..ExecutionRewound::default() };

@@ -19,6 +19,8 @@ type Alike<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
 pub(super) struct Retries {
     /// Failures that were retried, whatever their turns show. An earlier rewind may have removed the retry from a turn.
     pub(super) retried: BTreeSet<usize>,
+    /// Final failures of steps that had earlier attempts under other action ids.
+    pub(super) exhausted: BTreeSet<usize>,
     /// Final failures whose turns only scheduled retries of other steps.
     pub(super) last_beside: BTreeSet<usize>,
     /// Maps each step's final failure to the position of its first attempt.
@@ -51,12 +53,11 @@ impl Turn {
 
 /// Matches a history's failures with their retries.
 pub(super) fn find(history: &History, reading: &Reading) -> Retries {
-    let turn_of = |at: usize| reading.turns.partition_point(|begins| *begins <= at).saturating_sub(1);
     let mut turns: BTreeMap<usize, Turn> = BTreeMap::new();
     // Maps each retry's position to the turn in which the previous attempt failed.
     let mut again = BTreeMap::new();
     let mut found = Retries::default();
-    for attempts in attempts(history, reading).values() {
+    for ((kept_id, ..), attempts) in &attempts(history, reading) {
         let mut pairs = attempts.iter().zip(attempts.iter().skip(1));
         let is_one_step = pairs.all(
             |(before, next)| matches!(before.standing, StepStatus::Failed { at, .. } if at < next.asked),
@@ -68,6 +69,7 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
                 _ if !is_one_step => turn.is_unclear = true,
                 None => {
                     turn.last.push(at);
+                    found.exhausted.extend((number > 1 && kept_id.is_none()).then_some(at));
                     found.first_asked.extend(attempts.first().map(|first| (at, first.asked)));
                 }
                 Some(next) => {
@@ -78,12 +80,12 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
             }
         }
     }
-    for (at, (_, event)) in history.iter().enumerate() {
-        let Some(turn) = turns.get_mut(&turn_of(at)) else { continue };
+    for (at, (_, event)) in history.iter().enumerate().filter(|(at, _)| !reading.final_timers.contains(*at)) {
+        let Some(turn) = turns.get_mut(&reading.turn_of(at)) else { continue };
         match (role(event), again.get(&at)) {
             (Role::Asks(Name::Timer(_)), _) => turn.timers += 1,
             (Role::Succeeds(Name::Timer(_)), _) => turn.fired += 1,
-            (_, Some(failed_in)) if *failed_in == turn_of(at) => turn.at_once += 1,
+            (_, Some(failed_in)) if *failed_in == reading.turn_of(at) => turn.at_once += 1,
             (_, Some(_)) => turn.waited += 1,
             (Role::Asks(_) | Role::Says, None) => turn.is_unclear = true,
             (Role::TurnBegins | Role::Succeeds(_) | Role::Fails(..) | Role::Ends(_) | Role::Other, None) => {}

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::final_timers::FinalTimers;
 use super::retries::{self, Retries};
 use crate::event::{EventKind, FailureDetails, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::mutants;
@@ -16,6 +17,8 @@ use crate::partition::effect::Refusal;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::Audience;
 
+/// First edition in which a rewind recognises [`FinalTimers`].
+const FINAL_TIMERS_SINCE: u32 = 6;
 /// Length of the prefix by which a failure message is recognised inside another, which may be truncated.
 const QUOTED_CHARS: usize = 100;
 
@@ -114,7 +117,7 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
 pub(super) enum StepStatus {
     Open,
     Succeeded,
-    /// Holds the position and turn of the failure event.
+    /// Holds the position of the failure event, and the turn in which the code saw it.
     Failed {
         at: usize,
         turn: usize,
@@ -138,10 +141,29 @@ pub(super) struct Reading {
     pub(super) turns: Vec<usize>,
     /// Turns that have actions.
     pub(super) asking: BTreeSet<usize>,
-    retries: Retries,
+    pub(super) retries: Retries,
+    /// They are neither steps nor actions.
+    pub(super) final_timers: FinalTimers,
 }
 
 impl Reading {
+    fn new(history: &History, children: &[ChildRow], passed: Passed, edition: u32) -> Self {
+        let with = |final_timers| {
+            let mut reading = read(history, children, final_timers);
+            if passed != Passed::IfSuspected {
+                reading.retries = retries::find(history, &reading);
+            }
+            reading
+        };
+        let plain = with(FinalTimers::default());
+        if edition >= FINAL_TIMERS_SINCE { with(FinalTimers::find(history, &plain)) } else { plain }
+    }
+
+    /// The turn that contains a position.
+    pub(super) fn turn_of(&self, at: usize) -> usize {
+        self.turns.partition_point(|begins| *begins <= at).saturating_sub(1)
+    }
+
     /// Whether the failure at this position and turn caused no action, or arrived in the final turn.
     fn is_unanswered(&self, at: usize, turn: usize) -> bool {
         let is_silent = !self.asking.contains(&turn) && !self.retries.retried.contains(&at);
@@ -154,15 +176,17 @@ impl Reading {
     }
 }
 
-fn read(history: &History, children: &[ChildRow]) -> Reading {
-    let mut reading = Reading::default();
+fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> Reading {
+    let turns = history.iter().enumerate().filter(|(_, (_, event))| matches!(role(event), Role::TurnBegins));
+    let mut reading =
+        Reading { turns: turns.map(|(at, _)| at).collect(), final_timers, ..Reading::default() };
     // If two open steps share an id, a result belongs to the older one.
     let mut open: BTreeMap<Name, VecDeque<usize>> = BTreeMap::new();
     let mut next_child = 0;
     for (at, (_, event)) in history.iter().enumerate() {
-        let turn = reading.turns.len().saturating_sub(1);
+        let turn = reading.turn_of(reading.final_timers.seen_at(at));
         match role(event) {
-            Role::TurnBegins => reading.turns.push(at),
+            _ if reading.final_timers.contains(at) => {}
             Role::Asks(name) => {
                 let child = child_of(event, children, &mut next_child);
                 open.entry(name).or_default().push_back(reading.steps.len());
@@ -180,7 +204,7 @@ fn read(history: &History, children: &[ChildRow]) -> Reading {
             Role::Says => {
                 reading.asking.insert(turn);
             }
-            Role::Ends(_) | Role::Other => {}
+            Role::TurnBegins | Role::Ends(_) | Role::Other => {}
         }
     }
     reading
@@ -203,14 +227,12 @@ fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Op
 
 /// Removes the unhandled failures from a history. Returns `Err` if it cannot be rewound.
 pub(super) fn unfail(
-    history: History,
+    mut history: History,
     children: &[ChildRow],
     passed: Passed,
+    edition: u32,
 ) -> Result<RewoundHistory, Refusal> {
-    let mut reading = read(&history, children);
-    if passed != Passed::IfSuspected {
-        reading.retries = retries::find(&history, &reading);
-    }
+    let reading = Reading::new(&history, children, passed, edition);
     let last = reading.turns.len().saturating_sub(1);
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
@@ -256,6 +278,7 @@ pub(super) fn unfail(
     if holds_locks(history.iter().enumerate().filter(|(at, _)| stays(*at)).map(|(_, (_, event))| event)) {
         return Err(Refusal::UsedEntities);
     }
+    reading.final_timers.remove_with_failures(&mut history, &mut gone);
     let empty = empty_turns(&history, &reading.turns, &gone);
     let kept = history.into_iter().enumerate().filter(|(at, _)| !gone.contains(at) && !empty.contains(at));
     Ok(RewoundHistory { history: kept.map(|(_, event)| event).collect(), awaited })
