@@ -67,7 +67,7 @@ fn repeat_of(entity: &EntityId, request: &str) -> Option<RequestId> {
     (!request.is_empty()).then(|| RequestId { source: format!("signal {entity} {request}"), counter: 0 })
 }
 
-/// Reads an entity.
+/// Reads an entity. One without a state does not exist, even if it is locked or has queued operations.
 pub(super) async fn get(
     call: Arc<Call>,
     request: proto::GetEntityRequest,
@@ -76,6 +76,7 @@ pub(super) async fn get(
     let hub = call.hub().await?;
     let found = hub.entity(&entity, request.include_state).await;
     let found = found.map_err(|error| status::unavailable(&error))?;
+    let found = found.filter(|entity| entity.state_bytes.is_some());
     Ok(proto::GetEntityResponse { exists: found.is_some(), entity: found.map(metadata) })
 }
 

@@ -523,6 +523,7 @@ scenarios.a_critical_section_is_alone_and_ends_with_its_holder = async (server) 
     },
   };
   await server.working({ orchestrations, entities: { counter } }, async () => {
+    await server.client.signalEntity(counterNamed("b"), "add", 0);
     const holder = await server.start("holds");
     await eventually(async () => (await server.client.getEntity(counterNamed("b")))?.lockedBy, holder);
     const moves = [];

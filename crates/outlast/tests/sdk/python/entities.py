@@ -90,6 +90,12 @@ def eventually(what, read, wanted):
         pause.wait(0.02)
 
 
+def transient(server, id):
+    """Finds an entity even if it has no state."""
+    query = EntityQuery(instance_id_starts_with=str(id), include_state=False, include_transient=True)
+    return next(iter(server.client.get_all_entities(query)), None)
+
+
 def state_of(server, id):
     found = server.client.get_entity(id)
     if found is None:
@@ -102,7 +108,8 @@ def signals_are_done_once_and_in_order(server):
     lines = [f"line {n}" for n in range(150)]
     for line in lines:
         server.client.signal_entity(entity("journal"), "write", input=line)
-    assert server.client.get_entity(entity("journal")).backlog_queue_size == len(lines)
+    assert server.client.get_entity(entity("journal")) is None
+    assert transient(server, entity("journal")).backlog_queue_size == len(lines)
     with working(server):
         eventually("all lines", lambda: state_of(server, entity("journal")), lines)
 
@@ -112,7 +119,7 @@ def a_signal_sent_again_with_its_request_id_is_the_same_signal(server):
     request = pb.SignalEntityRequest(instanceId="@counter@a", name="add", requestId=str(uuid.uuid4()))
     for _ in range(3):
         server.client._stub.SignalEntity(request)
-    assert server.client.get_entity(entity("counter")).backlog_queue_size == 1
+    assert transient(server, entity("counter")).backlog_queue_size == 1
     with working(server):
         eventually("one", lambda: state_of(server, entity("counter")), 1)
 
@@ -205,7 +212,7 @@ def a_scheduled_signal_is_nowhere_before_its_time(server):
     at = datetime.now(timezone.utc) + timedelta(seconds=1.5)
     server.client.signal_entity(entity("counter"), "add", input=1, signal_time=at)
     with working(server):
-        assert server.client.get_entity(entity("counter")) is None or datetime.now(timezone.utc) >= at
+        assert transient(server, entity("counter")) is None or datetime.now(timezone.utc) >= at
         eventually("the signal", lambda: state_of(server, entity("counter")), 1)
         assert datetime.now(timezone.utc) >= at
 
@@ -225,7 +232,7 @@ def an_entity_without_a_state_does_not_exist(server):
     assert state_of(server, entity("counter")) == 1
     purged = server.client._stub.PurgeInstances(pb.PurgeInstancesRequest(instanceId="@counter@a"))
     assert purged.deletedInstanceCount == 1
-    assert server.client.get_entity(entity("counter")) is None
+    assert transient(server, entity("counter")) is None
 
 
 def transfer(ctx: task.OrchestrationContext, job):
@@ -262,7 +269,7 @@ def locks_end_with_their_holder(server):
             return (yield ctx.call_entity(entity("counter", "b"), "add", 1))
 
     def locked_by(key):
-        found = server.client.get_entity(entity("counter", key))
+        found = transient(server, entity("counter", key))
         return found and found._locked_by
 
     with working(server, holds, waits):
@@ -270,7 +277,7 @@ def locks_end_with_their_holder(server):
         eventually("a lock", lambda: locked_by("b"), holder)
         waiter = server.start(waits)
         server.client.signal_entity(entity("counter", "a"), "add", input=3)
-        eventually("the signal waits", lambda: server.client.get_entity(entity("counter", "a")).backlog_queue_size, 1)
+        eventually("the signal waits", lambda: transient(server, entity("counter", "a")).backlog_queue_size, 1)
         assert server.status(waiter) in (OrchestrationStatus.PENDING, OrchestrationStatus.RUNNING)
         server.client.terminate_orchestration(holder)
         assert server.output(waiter) == 1
@@ -321,7 +328,7 @@ def what_cannot_be_is_refused(server):
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@b", ""))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: server.client.signal_entity(
         entity("counter"), "add", input="x" * (10 << 20)))
-    assert server.client.get_entity(entity("counter")) is None
+    assert transient(server, entity("counter")) is None
 
 
 @scenario
