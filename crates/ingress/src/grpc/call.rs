@@ -144,10 +144,17 @@ impl Call {
         self.agent().is_some_and(|agent| agent.contains("grpc-python"))
     }
 
-    /// Whether the .NET SDK is calling, over either of its gRPC libraries.
-    pub(super) fn is_dotnet(&self) -> bool {
+    /// Whether histories must be adapted to the .NET SDK. Other users of its two gRPC libraries can opt out.
+    pub(super) fn needs_dotnet_history(&self) -> Result<bool, Status> {
         let agent = self.agent().unwrap_or_default();
-        ["grpc-dotnet/", "grpc-csharp/"].iter().any(|library| agent.starts_with(library))
+        match self.text("outlast-history") {
+            None => Ok(["grpc-dotnet/", "grpc-csharp/"].iter().any(|library| agent.starts_with(library))),
+            Some("native") => Ok(false),
+            Some(_) => Err(status::invalid(
+                &codes::METADATA_INVALID,
+                "\"outlast-history\" must be `native` or omitted",
+            )),
+        }
     }
 
     /// The name of the call's hub.

@@ -59,10 +59,11 @@ pub(super) fn name(what: &str, text: String) -> Result<String, Status> {
 
 /// A version, which may be absent or empty.
 pub(super) fn version(text: Option<String>) -> Result<Option<String>, Status> {
-    match text {
-        Some(text) if !text.is_empty() => name("a version", text).map(Some),
-        absent_or_empty => Ok(absent_or_empty),
-    }
+    text.map(|text| name_or_empty("a version", text)).transpose()
+}
+
+pub(super) fn name_or_empty(what: &str, text: String) -> Result<String, Status> {
+    if text.is_empty() { Ok(text) } else { name(what, text) }
 }
 
 /// An input, output or event payload.

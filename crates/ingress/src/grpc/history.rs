@@ -41,6 +41,7 @@ pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequ
         hub: call.hub().await?,
         execution: request.execution_id.filter(|execution| !execution.is_empty()),
         for_worker: request.for_work_item_processing,
+        for_dotnet_worker: call.needs_dotnet_history()? && request.for_work_item_processing,
         instance,
         call,
     };
@@ -66,6 +67,7 @@ struct Reader {
     /// The execution to read; `None` for the current one.
     execution: Option<String>,
     for_worker: bool,
+    for_dotnet_worker: bool,
 }
 
 impl Reader {
@@ -94,10 +96,9 @@ impl Reader {
     }
 
     fn framed(&self, chunks: Vec<Bytes>) -> Bytes {
-        let is_dotnet_worker = self.for_worker && self.call.is_dotnet();
         let mut framed = Vec::new();
         for chunk in chunks {
-            let chunk = if is_dotnet_worker { dotnet::chunk(chunk) } else { chunk };
+            let chunk = if self.for_dotnet_worker { dotnet::chunk(chunk) } else { chunk };
             unary::put_prefix(chunk.len(), &mut framed);
             framed.put_slice(&chunk);
         }

@@ -31,7 +31,7 @@ pub(super) async fn signal(
     let given = check_request(request.request_id)?;
     let repeat = call.request_id(entity.as_instance())?.or_else(|| repeat_of(&entity, &given));
     let signaled = EntityOperationSignaled {
-        operation: check::name("the name of an operation", request.name)?,
+        operation: check::name_or_empty("the name of an operation", request.name)?,
         scheduled_time: check::scheduled_start(request.scheduled_time),
         input: check::value("the input", request.input)?,
         target_instance_id: Some(entity.as_str().to_owned()),

@@ -18,6 +18,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 mod answers;
 mod dialects;
+mod function_apps;
 mod gateways;
 mod go;
 mod limits;
@@ -52,6 +53,7 @@ struct Bench {
     serving: tokio::task::JoinHandle<Result<(), Error>>,
     client: Client,
     channel: Channel,
+    address: std::net::SocketAddr,
 }
 
 impl Bench {
@@ -91,7 +93,7 @@ impl Bench {
         let channel = Channel::from_shared(format!("http://{address}")).expect("an address");
         let channel = channel.connect().await.expect("a connection");
         let client = Client::new(channel.clone()).max_decoding_message_size(32 << 20);
-        Self { node, phase, serving, client, channel }
+        Self { node, phase, serving, client, channel, address }
     }
 
     async fn stop(self) {

@@ -190,7 +190,7 @@ fn send_signal(
     request_id: String,
 ) -> Result<EntityOperation, FailureDetails> {
     let entity = EntityId::parse(&signal.instance_id).map_err(|problem| invalid(problem.to_string()))?;
-    turn::name("an operation's name", &signal.name)?;
+    turn::short("an operation's name", &signal.name)?;
     turn::value("an operation's input", signal.input.as_deref())?;
     let signaled = EntityOperationSignaled {
         request_id,
@@ -308,14 +308,15 @@ mod tests {
             })
         };
         let done =
-            kept(answer(1, vec![signal("@Counter@b", "add"), start("", "order"), start("x", "order")]))
-                .unwrap();
+            kept(answer(1, vec![signal("@Counter@b", ""), start("", "order"), start("x", "order")])).unwrap();
         assert!(failures(&done).is_empty());
         assert_eq!(done.actions.len(), 3);
         let Some(OperationActionKind::Signal(sent)) = &done.actions[0].kind else { panic!("no signal") };
         let Some(EventKind::EntityOperationSignaled(sent)) = &sent.event.kind else { panic!("no signal") };
         assert_eq!(sent.request_id.len(), 32, "a .NET worker loses its stream with a signal that has no id");
-        for bad in [signal("nobody", "add"), signal("@a@b", ""), start("@a@b", "order"), start("x", "")] {
+        for bad in
+            [signal("nobody", "add"), signal("@a@b", "\u{10ffff}"), start("@a@b", "order"), start("x", "")]
+        {
             assert_eq!(kept(answer(1, vec![bad])).unwrap_err().error_type, "InvalidAction");
         }
     }

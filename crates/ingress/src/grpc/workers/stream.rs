@@ -62,7 +62,7 @@ pub(super) async fn open(
         let keeps_short = call.metadata.get(Keep::SHORT_HEADER).is_some_and(|value| value == "v1");
         worker.past = if keeps_short { Past::KeptShort } else { Past::Kept };
     }
-    let read: fn(Bytes) -> Bytes = match (call.is_dotnet(), older_form::is_asked_for(&call)?) {
+    let read: fn(Bytes) -> Bytes = match (call.needs_dotnet_history()?, older_form::is_asked_for(&call)?) {
         // Never the older form: .NET would respond to it without the token.
         (true, _) => dotnet::work_item,
         (false, true) => older_form::work_item,

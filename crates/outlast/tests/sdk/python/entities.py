@@ -325,7 +325,7 @@ def what_cannot_be_is_refused(server):
     signal = lambda id, name="op": server.client._stub.SignalEntity(pb.SignalEntityRequest(instanceId=id, name=name))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("nobody"))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@" + "x" * 998))
-    refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@b", ""))
+    refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: signal("@a@b", "x" * 1025))
     refused(grpc.StatusCode.INVALID_ARGUMENT, lambda: server.client.signal_entity(
         entity("counter"), "add", input="x" * (10 << 20)))
     assert transient(server, entity("counter")) is None

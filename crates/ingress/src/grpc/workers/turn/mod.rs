@@ -225,12 +225,12 @@ fn check_action(action: &mut Action) -> Result<Option<FailureDetails>, String> {
 fn entity_message(message: Option<&EntityMessage>) -> Verdict {
     match message {
         Some(EntityMessage::EntityOperationSignaled(signal)) => {
-            name("an operation's name", &signal.operation)
+            short("an operation's name", &signal.operation)
                 .and_then(|()| short("a request id", &signal.request_id))
                 .and_then(|()| target(signal.target_instance_id.as_deref()))
                 .and_then(|()| value("an operation's input", signal.input.as_deref()))
         }
-        Some(EntityMessage::EntityOperationCalled(call)) => name("an operation's name", &call.operation)
+        Some(EntityMessage::EntityOperationCalled(call)) => short("an operation's name", &call.operation)
             .and_then(|()| short("a request id", &call.request_id))
             .and_then(|()| sender(call.parent_instance_id.as_deref()))
             .and_then(|()| sender(call.parent_execution_id.as_deref()))
@@ -259,7 +259,7 @@ fn sender(id: Option<&str>) -> Verdict {
     id.map_or(Ok(()), |id| short("the sender's id", id))
 }
 
-fn short(what: &str, text: &str) -> Verdict {
+pub(super) fn short(what: &str, text: &str) -> Verdict {
     if has_mark(text) {
         return Err(invalid(format!("{what} must not contain U+10FFFF")));
     }
