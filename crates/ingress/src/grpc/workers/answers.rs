@@ -161,7 +161,8 @@ pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnA
         unregistered::pass_on(hub, &token, name);
         return Ok(None);
     }
-    let answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
+    let mut answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
+    turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
     let edition = shared.node.gateway().agreed().edition();
     if answer.version.is_some() && edition < PATCHES_SINCE {
         return Err(give_up(

@@ -4,6 +4,8 @@
 //! recorded on the instance. An error that user code can cause (an oversized value, invalid name or
 //! unsupported feature) fails the orchestration, since a retry would not help.
 
+mod carry_over;
+
 use std::collections::BTreeMap;
 
 use engine::event::{
@@ -19,6 +21,7 @@ use outlast_proto::durable_task::OrchestrationStatus;
 use prost::Message;
 use runtime::observe::codes;
 
+pub(super) use self::carry_over::carry_over_own_events;
 use super::dotnet;
 use super::wire::TurnAnswer;
 
