@@ -77,8 +77,12 @@ fn is_terminated(action: &Action) -> bool {
 fn is_mismatch(action: &Action) -> bool {
     let Some(FailureDetails { error_type, error_message, .. }) = failure(action) else { return false };
     match error_type.rsplit('.').next() {
-        // Python and JavaScript; Java
-        Some("NonDeterminismError" | "NonDeterministicOrchestratorException") => true,
+        // Python and JavaScript; Java; .NET
+        Some(
+            "NonDeterminismError"
+            | "NonDeterministicOrchestratorException"
+            | "NonDeterministicOrchestrationException",
+        ) => true,
         // Go
         Some("errorString") => error_message.starts_with("a previous execution called "),
         Some(_) | None => false,

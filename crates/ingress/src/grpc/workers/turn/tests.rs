@@ -124,6 +124,7 @@ fn non_determinism_failure_drops_all_other_actions() {
     for (error_type, message, left) in [
         ("durabletask.task.NonDeterminismError", "Failed to restore orchestration state", 1),
         ("NonDeterminismError", "A previous execution called callActivity with ID=1", 1),
+        ("DurableTask.Core.Exceptions.NonDeterministicOrchestrationException", "", 1),
         ("com.microsoft.durabletask.NonDeterministicOrchestratorException", "", 1),
         ("*errors.errorString", "a previous execution called CallActivity for 'reserve'", 1),
         ("*errors.errorString", "the card was declined", 2),
