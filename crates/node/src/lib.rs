@@ -13,6 +13,7 @@ pub mod cluster;
 mod collections;
 mod completions;
 pub mod credentials;
+mod descendants;
 pub mod doctor;
 pub mod events;
 pub mod evidence;

@@ -208,9 +208,14 @@ async fn purge(
         caller: app.caller()?.name().to_owned(),
     });
     let id = path.id.clone();
+    let descendants =
+        if purging.recursive { app.hub(&path.hub).await?.finished_descendants(&id).await.len() } else { 0 };
     match app.api.ask(path.hub.clone(), path.id, command).await? {
         Reply::Purged { count: 0 } => Err(not_purged(&app, path.hub, id).await?),
-        Reply::Purged { count } => Ok(JsonBody(Purged { schema: SCHEMA, purged: count })),
+        Reply::Purged { count } => {
+            let purged = count.saturating_add(u32::try_from(descendants).unwrap_or(u32::MAX));
+            Ok(JsonBody(Purged { schema: SCHEMA, purged }))
+        }
         Reply::Done | Reply::Started { .. } => Ok(JsonBody(Purged { schema: SCHEMA, purged: 1 })),
         Reply::Unchanged => Ok(JsonBody(Purged { schema: SCHEMA, purged: 0 })),
         Reply::Refused(refusal) => Err(refused(refusal, &id)),

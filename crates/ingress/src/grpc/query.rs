@@ -1,5 +1,6 @@
 //! Client calls for many instances: list, list by completion time and purge. Paging is in `node::lists`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ const PAGE_MAX: usize = 1_000;
 const SPAN_READS_MAX: usize = 8;
 /// Concurrent purges per call.
 const AT_ONCE: usize = 64;
+/// The most sub-orchestrations that one call remembers, and therefore counts.
+const DESCENDANTS_MAX: usize = 100_000;
 
 pub(super) fn page_size(asked: i32) -> usize {
     match usize::try_from(asked) {
@@ -258,10 +261,37 @@ async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
     noted.map_err(|error| status::hub(&error))
 }
 
-/// Skips unfinished instances without counting them, and deletes the state of entities. `like` is the template for each
-/// instance's command.
+/// Counts each instance once, although a call may reach it both directly and through an ancestor.
+#[derive(Default)]
+struct PurgeCount {
+    direct: u32,
+    descendants: BTreeSet<String>,
+}
+
+impl PurgeCount {
+    /// Purges a batch and returns the total so far. Skips unfinished instances, and deletes the state of entities. `like`
+    /// is the template for each instance's command.
+    async fn purge(&mut self, call: &Call, hub: &Hub, ids: &[String], like: &Purge) -> Result<u32, Status> {
+        let families = bulk::each(ids, |id| async move {
+            Ok::<_, Status>(match call.instance(id) {
+                Ok(instance) if like.recursive => hub.finished_descendants(&instance).await,
+                Ok(_) | Err(_) => Vec::new(),
+            })
+        });
+        let families = families.await?;
+        let counts = bulk::each(ids, |id| purge_one(call, hub, id, like)).await?;
+        for (family, _) in families.iter().zip(&counts).filter(|(_, count)| **count > 0) {
+            let room = DESCENDANTS_MAX - self.descendants.len();
+            self.descendants.extend(family.iter().take(room).map(ToString::to_string));
+        }
+        let direct = ids.iter().zip(counts).filter(|(id, _)| !self.descendants.contains(*id));
+        self.direct += direct.map(|(_, count)| count).sum::<u32>();
+        Ok(self.direct.saturating_add(u32::try_from(self.descendants.len()).unwrap_or(u32::MAX)))
+    }
+}
+
 async fn purge_all(call: &Call, hub: &Hub, ids: &[String], like: &Purge) -> Result<u32, Status> {
-    Ok(bulk::each(ids, |id| purge_one(call, hub, id, like)).await?.into_iter().sum())
+    PurgeCount::default().purge(call, hub, ids, like).await
 }
 
 async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32, Status> {
@@ -306,11 +336,11 @@ async fn purge_filtered(
         prefix: String::new(),
     };
     let like = Purge { recursive, only: Some(PurgeFilter::from(&filter)), ..Purge::default() };
-    let (mut from, mut count) = (Place::default(), 0);
+    let (mut from, mut total) = (Place::default(), PurgeCount::default());
     loop {
         let page = instances(hub, filter.clone(), Detail::Bare, from, AT_ONCE).await?;
         let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
-        count += in_bulk(hub, purge_all(call, hub, &ids, &like)).await?;
+        let count = in_bulk(hub, total.purge(call, hub, &ids, &like)).await?;
         match page.next {
             // Each call scans from the start, so stopping before the first purge would never make progress.
             Some(next) if count == 0 || deadline.is_none_or(|deadline| clock.monotonic() < deadline) => {

@@ -234,7 +234,7 @@ def a_rewind_creates_a_purged_child_again(server):
         flaky.broken = set()
         server.client.rewind_orchestration(instance)
         assert server.output(instance) == "work"
-        assert server.client.purge_orchestration(instance, recursive=True).deleted_instance_count == 1
+        assert server.client.purge_orchestration(instance, recursive=True).deleted_instance_count == 2
 
 
 @scenario

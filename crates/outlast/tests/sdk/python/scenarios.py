@@ -508,7 +508,7 @@ def children_of_earlier_executions_end_with_their_parent_and_go_with_it(server):
         server.client.terminate_orchestration(instance, recursive=True)
         for one in (instance, *children):
             assert server.finished(one).runtime_status == OrchestrationStatus.TERMINATED
-        assert server.client.purge_orchestration(instance, recursive=True).deleted_instance_count == 1
+        assert server.client.purge_orchestration(instance, recursive=True).deleted_instance_count == 4
         until = time.monotonic() + DEADLINE
         while any(server.client.get_orchestration_state(child) for child in children):
             assert time.monotonic() < until, "some child is still there"
