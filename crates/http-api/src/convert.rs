@@ -17,12 +17,12 @@ use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use node::work_reports::WorkReport;
 use operations::admin::convert::{survive, time};
+use operations::admin::lease_views::ownership;
 use operations::admin::placement;
 use partition::dispatch::{ItemStatus, Whose};
 use runtime::observe::rfc3339;
 use serde_json::value::RawValue;
 
-use super::leases::ownership;
 use super::waiting::waiting_for;
 
 pub(super) fn status(name: StatusName) -> Status {

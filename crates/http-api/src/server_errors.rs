@@ -3,6 +3,7 @@
 use engine::catalog::CATALOG;
 use node::HubError;
 use node::access::barred;
+use node::cluster::leases::claim::LeaseError;
 use operations::admin::AdminError;
 use partition::messages::Unavailable;
 use peers::fail_fast;
@@ -58,6 +59,15 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
 impl From<Unavailable> for Problem {
     fn from(error: Unavailable) -> Self {
         unavailable(error)
+    }
+}
+
+impl From<LeaseError> for Problem {
+    fn from(error: LeaseError) -> Self {
+        match error {
+            LeaseError::Hub(error) => error.into(),
+            LeaseError::Coded(code, detail) => Self::new(code, detail),
+        }
     }
 }
 

@@ -11,19 +11,21 @@ use engine::partition::command::{
 };
 use engine::partition::effect::Reply;
 use http::StatusCode;
-use runtime::auth::{Action, Resource};
+use node::cluster::leases::claim::Claim;
+use operations::admin::lease_move;
+use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::observe::codes;
 
 use super::call::{Call, Content};
 use super::payload::quoted;
 use super::{Refused, start};
+use crate::App;
 use crate::extract::{parse_id, parse_value};
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
 use crate::routes::actions::refused;
 use crate::routes::instances::not_found;
-use crate::{App, leases};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -163,11 +165,26 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
 )]
 async fn claim(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     app.allow(Action::Administer, Resource::Hub(&call.hub()))?;
-    let taken = leases::take_over(&app, &call.hub(), "makeprimary").await;
-    taken.map(|()| StatusCode::OK).map_err(|problem| match problem.code().id == codes::OUTCOME_UNKNOWN.id {
+    let (node, caller) = (app.node()?, app.caller()?);
+    let site = node.config().location.site.clone();
+    let claim = Claim { hub: call.hub(), site, app: app_of(&caller, &call)?, caller };
+    let taken = lease_move::take_over(node.clone(), claim).await.map_err(Problem::from);
+    taken.map(|_| StatusCode::OK).map_err(|problem| match problem.code().id == codes::OUTCOME_UNKNOWN.id {
         true => Refused(problem),
         false => Refused(problem.answered_with(StatusCode::BAD_REQUEST)),
     })
+}
+
+/// The caller's app. A credential without the worker role acts for none.
+fn app_of(caller: &Principal, call: &Call) -> Result<Option<String>, Problem> {
+    if let Principal::Known(credential) = caller {
+        let is_worker = authorize(caller, Action::Work, Resource::Hub(&call.hub())).is_ok();
+        return Ok(is_worker.then(|| credential.app.clone()));
+    }
+    let Some(header) = call.headers.get("outlast-app") else { return Ok(None) };
+    let name = header.to_str().ok().filter(|name| engine::catalog::is_node_name(name));
+    let detail = "outlast-app must be 1 to 64 letters, digits, `-`, `_` or `.`";
+    name.map(|name| Some(name.to_owned())).ok_or_else(|| Problem::new(&codes::PARAMETER_INVALID, detail))
 }
 
 async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {

@@ -13,10 +13,10 @@ use node::cluster::leases::status::LeaseStatus;
 use node::layout::Layout;
 use operations::admin::lease_policy::{check_new_sites, check_site, merge_policy, set_policy_command};
 use operations::admin::planner::check_unlocked;
+use operations::admin::{lease_move, lease_views};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
-use super::{convert, handover};
 use crate::App;
 use crate::extract::{HubPath, Json, OptionalJson};
 use crate::permits::Need;
@@ -54,7 +54,7 @@ async fn show(
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let (status, as_of) = read_mode.read_catalog(&app, app.api.sight_of_lease(hub.clone())).await?;
-    Ok(JsonBody(HubLease { as_of, ..convert::lease(&status.lease, &hub) }))
+    Ok(JsonBody(HubLease { as_of, ..lease_views::lease(&status.lease, &hub) }))
 }
 
 /// Lists the receipts of lease changes.
@@ -75,7 +75,7 @@ async fn changes(
         Ok(app.node()?.lease_and_changes(HubId(status.lease.hub)).await?)
     });
     let ((_, changes), as_of) = read_mode.read_catalog(&app, read).await?;
-    let changes = changes.iter().map(convert::receipt).collect();
+    let changes = changes.iter().map(lease_views::receipt).collect();
     Ok(JsonBody(LeaseReceiptList { schema: SCHEMA, hub, changes, as_of }))
 }
 
@@ -99,7 +99,7 @@ async fn start(
         return Err(Problem::new(&codes::BODY_INVALID, "seconds_max must be 1 to 3600"));
     }
     let is_dry = new.mode == MoveMode::DryRun;
-    let moved = handover::move_lease(&app, &hub, new).await?;
+    let moved = lease_move::move_lease(app.node()?, &app.caller()?, &hub, new).await?;
     let status = if is_dry || moved.receipt.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
     Ok((status, JsonBody(moved)).into_response())
 }
@@ -115,8 +115,8 @@ async fn start(
 )]
 async fn abort(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let lease = handover::abort(&app, &hub, String::new()).await?;
-    Ok(JsonBody(convert::lease(&lease, &hub)))
+    let lease = lease_move::abort(app.node()?, &app.caller()?, &hub).await?;
+    Ok(JsonBody(lease_views::lease(&lease, &hub)))
 }
 
 /// Changes the lease policy.
@@ -162,7 +162,7 @@ async fn policy(
         }
         lease = set_policy(&app, &layout, lease, wanted).await?;
     }
-    Ok(JsonBody(convert::lease(&lease, &hub)))
+    Ok(JsonBody(lease_views::lease(&lease, &hub)))
 }
 
 fn asked_by(policy: &LeasePolicy) -> Option<&str> {
@@ -179,7 +179,10 @@ pub(super) async fn set_policy(
     let mut tries = 1;
     loop {
         let command = set_policy_command(layout, &read, wanted.clone());
-        let refused = match handover::change(app, Command::SetLeasePolicy(command)).await {
+        let refused = match lease_move::change(app.node()?, &app.caller()?, Command::SetLeasePolicy(command))
+            .await
+            .map_err(Problem::from)
+        {
             Err(refused) if tries < POLICY_TRIES_MAX && *refused.code() == codes::LEASE_CANNOT_MOVE => {
                 refused
             }
@@ -207,6 +210,6 @@ async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBo
     let lease = app.api.sight_of_lease(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();
     let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
-    let lease = handover::change(&app, Command::NoteReturn(command)).await?;
-    Ok(JsonBody(convert::lease(&lease, &hub)))
+    let lease = lease_move::change(app.node()?, &app.caller()?, Command::NoteReturn(command)).await?;
+    Ok(JsonBody(lease_views::lease(&lease, &hub)))
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use api::LockSummary;
 use engine::catalog::health::{Finding, Report};
-use engine::catalog::{self, Lease, Party};
+use engine::catalog::{self, Lease};
 use engine::id::{HubId, NodeId};
 use node::HubError;
-use node::cluster::leases::preflight::Preflight;
 use node::cluster::leases::status::LeaseStatus;
 use node::layout::{Layout, VotersOf};
 use operations::admin::locks;
@@ -15,7 +14,6 @@ use partition::messages::Unavailable;
 use peers::fail_fast;
 
 use super::{Answer, NodeApi};
-use crate::leases;
 use crate::problem::Problem;
 use crate::server_errors::{from_hub, unavailable};
 use crate::status::{SOON, soon};
@@ -99,32 +97,5 @@ impl NodeApi {
             let status = self.node()?.sight_of_lease(&hub).await?;
             status.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
         })
-    }
-
-    /// Asks the partitions how ready a target site and app are.
-    pub(crate) fn prospect(&self, hub: String, (site, app): (String, String)) -> Answer<'_, Preflight> {
-        Box::pin(async move {
-            let (node, open) = (self.node()?, self.hub(&hub).await?);
-            let layout = node.layout().await?;
-            Ok(node.prospect(&open, &layout, Party { site: &site, app: &app }).await)
-        })
-    }
-
-    /// The first site that has workers of the app, or else the first site.
-    pub(crate) fn first_with_workers(
-        &self,
-        hub: String,
-        sites: Vec<String>,
-        app: String,
-    ) -> Answer<'_, Option<String>> {
-        Box::pin(async move {
-            let (node, open) = (self.node()?, self.hub(&hub).await?);
-            Ok(node.first_with_workers(&open, &sites, &app).await)
-        })
-    }
-
-    /// Proposes a lease command.
-    pub(crate) fn change_lease(&self, command: catalog::Command) -> Answer<'_, Lease> {
-        Box::pin(async move { leases::changed(self.node()?.change_lease(command).await?) })
     }
 }

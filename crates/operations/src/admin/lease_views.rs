@@ -5,20 +5,16 @@ use api::{
     MovePreflight, PendingFailback, SCHEMA, UnknownWrite,
 };
 use engine::catalog::{
-    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership, Refusal,
-    Reply,
+    self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership,
 };
 use engine::time::Timestamp;
-use node::access::barred;
 use node::cluster::leases::preflight::Preflight;
-use operations::admin::convert::time;
-use operations::admin::{handover, lease_policy};
-use runtime::observe::codes;
 use runtime::webhook::envelope::cause;
 
-use crate::problem::Problem;
+use super::convert::time;
+use super::{handover, lease_policy};
 
-pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
+pub fn lease(lease: &Lease, hub: &str) -> HubLease {
     let wanted = &lease.policy;
     HubLease {
         as_of: None,
@@ -61,7 +57,7 @@ pub(super) fn lease(lease: &Lease, hub: &str) -> HubLease {
 }
 
 /// Which workers receive a hub's work.
-pub(crate) fn ownership(lease: &Lease) -> HubOwnership {
+pub fn ownership(lease: &Lease) -> HubOwnership {
     match lease.policy.ownership() {
         Ownership::OneSite => HubOwnership::OneSite,
         Ownership::EverySite => HubOwnership::EverySite,
@@ -81,7 +77,7 @@ fn moving(moving: &LeaseMove) -> HubLeaseMove {
     }
 }
 
-pub(super) fn receipt(change: &LeaseChange) -> LeaseReceipt {
+pub fn receipt(change: &LeaseChange) -> LeaseReceipt {
     let (began, ended) = (Timestamp::from(change.began), Timestamp::from(change.ended));
     LeaseReceipt {
         epoch: change.epoch,
@@ -131,54 +127,4 @@ pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MovePre
         without_worker: prospect.untaken.iter().map(handover::describe_work).collect(),
         pause_ms: changes.iter().rev().find(by_hand).and_then(|change| change.pause_ms),
     }
-}
-
-/// Interprets the catalog's reply to a lease command.
-pub(crate) fn changed(reply: Reply) -> Result<Lease, Problem> {
-    let refusal = match reply {
-        Reply::Lease(lease) => return Ok(lease),
-        Reply::Refused(refusal) => refusal,
-        Reply::Done(_)
-        | Reply::Unchanged(_)
-        | Reply::Removed(_)
-        | Reply::Node(_)
-        | Reply::Placement(_)
-        | Reply::Noted => {
-            return Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the catalog returned an unexpected reply"));
-        }
-    };
-    let code = match refusal {
-        Refusal::NotFound => &codes::HUB_NOT_FOUND,
-        Refusal::Deleted => &codes::HUB_DELETED,
-        Refusal::LeaseChanged
-        | Refusal::LeaseMoving
-        | Refusal::LeaseThere
-        | Refusal::SiteUnknown
-        | Refusal::SiteDrained => &codes::LEASE_CANNOT_MOVE,
-        Refusal::ReturnNotProposed => &codes::NOTHING_TO_APPROVE,
-        Refusal::LeaseInvalid
-        | Refusal::Exists
-        | Refusal::NotDeleted
-        | Refusal::Invalid
-        | Refusal::NodeNotFound
-        | Refusal::NodeRemoved
-        | Refusal::NodeExists
-        | Refusal::NodesFull
-        | Refusal::ReportInvalid
-        | Refusal::ReportOutdated
-        | Refusal::ReportsFull
-        | Refusal::NodeInUse
-        | Refusal::NodeInvalid
-        | Refusal::WitnessInvalid
-        | Refusal::DomainInvalid
-        | Refusal::PlacementMoved
-        | Refusal::PlacementInvalid => &codes::BODY_INVALID,
-        Refusal::NodesOlder
-        | Refusal::Locked
-        | Refusal::PlanOutdated
-        | Refusal::NeedsApproval
-        | Refusal::Linked
-        | Refusal::ApprovedBySelf => barred(refusal),
-    };
-    Err(Problem::new(code, refusal.to_string()))
 }
