@@ -8,7 +8,10 @@ use prost::Message;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let files = protox::compile(["orchestrator_service.proto", "outlast/v1/worker.proto"], ["proto"])?;
+    let files = protox::compile(
+        ["orchestrator_service.proto", "outlast/v1/worker.proto", "outlast/v1/app.proto"],
+        ["proto"],
+    )?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("services.bin"), files.encode_to_vec())?;
     let builder = tonic_prost_build::configure().codec_path("crate::codec::Codec");

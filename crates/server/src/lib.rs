@@ -417,6 +417,7 @@ async fn serve_grpc(
         message_wait: MESSAGE_WAIT,
         arriving_bytes_max: ARRIVING_BYTES_MAX,
         reflection: settings.reflection,
+        take_over: operations::admin::lease_move::take_over,
     };
     if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
         tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has stopped");

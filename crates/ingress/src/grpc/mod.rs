@@ -4,11 +4,12 @@
 //! - `service`: routing. [`rpc`](self): the methods and their permissions.
 //! - `unary`: unary bodies. `compression`: compressed requests. `codec`: pre-encoded stream messages.
 //! - `call`: handler context. `status`: error mapping.
-//! - `instances`, `entities`, `query`, `history`, `hubs`: client calls. `workers`: worker calls.
+//! - `instances`, `entities`, `query`, `history`, `hubs`: client calls. `workers`, `app_lease`: worker calls.
 //! - `check`: input validation. `convert`: type conversions.
 //!
 //! Each call becomes a command or a query, and is answered once its result is durable.
 
+mod app_lease;
 mod call;
 mod check;
 mod codec;

@@ -9,8 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::catalog::Lease;
 use futures_util::future::BoxFuture;
 use node::Node;
+use node::cluster::leases::claim::{Claim, LeaseError};
 use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use runtime::observe::codes;
 use tokio::net::TcpListener;
@@ -36,8 +38,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After this many consecutive failed checks, load balancers have noticed.
 const LOOKS_UNSERVED: u32 = 10;
 
+type TakeOver = fn(Arc<Node>, Claim) -> BoxFuture<'static, Result<Lease, LeaseError>>;
+
 /// Listener settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct Options {
     /// The largest message that is read.
     pub message_bytes_max: usize,
@@ -49,6 +53,8 @@ pub struct Options {
     pub message_wait: Duration,
     /// Whether to serve gRPC reflection.
     pub reflection: bool,
+    /// Executes `MakePrimary`. The server supplies it, because this crate does not depend on the admin layer.
+    pub take_over: TakeOver,
 }
 
 /// The shutdown phase of a node's listeners.

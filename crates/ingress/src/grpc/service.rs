@@ -28,11 +28,13 @@ use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
 use super::workers::{Latest, answers, batch, batched, dapr, standby, token_recovery};
-use super::{deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status};
+use super::{
+    app_lease, deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status,
+};
 use crate::auth::ClientConnection;
 use crate::unread::Unread;
 
-/// All paths begin with this.
+/// The paths of the Durable Task protocol begin with this.
 const PREFIX: &str = "/TaskHubSidecarService/";
 /// Load balancers call this without credentials.
 const HEALTH: &str = "/grpc.health.v1.Health/";
@@ -68,15 +70,15 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
                 .caller(Rpc::GetWorkItems, request)
                 .streamed_by(|call, said| batched::work(call, said).map_ok(body));
         }
-        match path.strip_prefix(PREFIX).map(Rpc::parse) {
-            Some(Some(rpc)) => route(self.caller(rpc, request)),
-            Some(None) => self.route_dapr(request),
+        match Rpc::parse(path) {
+            Some(rpc) => route(self.caller(rpc, request)),
+            None if path.starts_with(PREFIX) => self.route_dapr(request),
             None if path.starts_with(HEALTH) => Box::pin(self.clone().health(request)),
             None if path.split(['/', '.']).any(|name| name == "BackendService") => refuse(
                 &codes::BACKEND_SERVICE,
                 Code::Unimplemented,
-                "Outlast does not serve BackendService, so it cannot be a storage provider for Azure Functions; \
-                 use a standalone Durable Task SDK (OL-2110)",
+                "Outlast does not serve BackendService; use the storage provider Outlast.DurableFunctions \
+                 or a standalone Durable Task SDK (OL-2110)",
             ),
             None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
             None => refuse(
@@ -201,6 +203,9 @@ fn route(caller: Caller) -> Answer {
         Rpc::CleanEntityStorage => caller.unary(entities::clean_storage),
         Rpc::CompleteEntityTask => caller.unary(batch::complete),
         Rpc::AbandonTaskEntityWorkItem => caller.unary(batch::abandon),
+        Rpc::MakePrimary => caller.unary(app_lease::make_primary),
+        Rpc::WatchLease => caller.streaming(|call, asked| app_lease::watch(call, asked).map_ok(body)),
+        Rpc::GetBacklog => caller.unary(app_lease::backlog),
     }
 }
 

@@ -3,6 +3,7 @@
 //! The matrix test calls every method and route on a running server as each role, with a credential for that hub, for
 //! another hub and for all hubs.
 
+mod app_lease;
 mod reach;
 mod roles;
 
@@ -210,7 +211,7 @@ async fn call(channel: &Channel, rpc: Rpc, token: Option<&str>, hub: &str) -> Re
     }
     let mut client = tonic::client::Grpc::new(channel.clone());
     client.ready().await.expect("the connection lives");
-    let path = format!("/TaskHubSidecarService/{}", rpc.name()).parse().expect("a path");
+    let path = rpc.path().parse().expect("a path");
     let codec = outlast_proto::codec::Codec::<(), ()>::default();
     let asked = client.server_streaming(request, path, codec);
     tokio::time::timeout(DEADLINE, asked).await.expect("an answer in time").map(drop)
@@ -426,7 +427,7 @@ async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
         let (say, said) = tokio::sync::mpsc::channel(1);
         let mut request = tonic::Request::new(tokio_stream::wrappers::ReceiverStream::new(said));
         request.metadata_mut().insert("authorization", "Bearer ann".parse().expect("a token"));
-        let path = format!("/TaskHubSidecarService/{}", rpc.name()).parse().expect("a path");
+        let path = rpc.path().parse().expect("a path");
         let codec = outlast_proto::codec::Codec::<proto::GetInstanceRequest, ()>::default();
         let mut client = tonic::client::Grpc::new(channel.clone());
         let answer = tokio::spawn(async move {

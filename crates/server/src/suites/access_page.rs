@@ -24,7 +24,7 @@ On a listener that requires authentication, each call and route needs one of the
     }
     page += "\n## gRPC\n\n| call | roles |\n|---|---|\n";
     by_call.iter().for_each(|(call, roles)| page.push_str(&format!("| `{call}` | {roles} |\n")));
-    page += "\n`CreateTaskHub` with `recreateIfExists` also requires recovery-admin, because it permanently removes the existing hub.\n";
+    page += "\n`CreateTaskHub` with `recreateIfExists` also requires recovery-admin, because it permanently removes the existing hub. `MakePrimary` also requires operator if it takes the hub from another app.\n";
     page += "\n## HTTP\n\n| route | roles |\n|---|---|\n";
     for (method, path, need) in PERMITS.iter() {
         let roles = match need {

@@ -44,6 +44,7 @@ const OPTIONS: Options = Options {
     keepalive: Duration::from_secs(30),
     message_wait: Duration::from_secs(30),
     reflection: true,
+    take_over: |_, _| unreachable!("the server crate tests MakePrimary"),
 };
 
 /// A node with one gRPC listener.

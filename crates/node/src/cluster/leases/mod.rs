@@ -5,6 +5,7 @@
 //! without I/O. `engine::catalog` validates them, and `partition::owner` applies a new owner.
 //! [`follow`] starts a failover when the site is up but has no workers.
 
+mod backlog;
 pub mod claim;
 mod controller;
 pub(crate) mod failback;

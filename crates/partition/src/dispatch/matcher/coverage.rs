@@ -46,6 +46,20 @@ pub struct WorkerCoverage {
     /// Asks about work item sizes instead. An edition 4 leader drops it.
     #[prost(message, optional, tag = "130")]
     pub size: Option<SizeCheck>,
+    /// Asks for the work available to the site and app instead. An edition 5 leader drops it.
+    #[prost(message, optional, tag = "140")]
+    pub backlog: Option<WorkCounts>,
+}
+
+/// Numbers of waiting and running work items.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct WorkCounts {
+    #[prost(uint64, tag = "1")]
+    pub orchestrations: u64,
+    #[prost(uint64, tag = "2")]
+    pub activities: u64,
+    #[prost(uint64, tag = "3")]
+    pub entities: u64,
 }
 
 /// Work of one name and version.
@@ -90,10 +104,25 @@ impl From<Kind> for NeededKind {
 }
 
 impl Matcher {
+    fn count_work(&self, partition: PartitionId, party: Party<'_>, counts: &mut WorkCounts) {
+        let items = self.items.values().filter(|item| item.partition == partition);
+        let lanes = items.filter_map(|item| self.lanes.key(item.lane));
+        for (lane, _) in lanes.filter(|(lane, _)| lane.whose.includes(party.site, party.app)) {
+            match lane.kind {
+                Kind::Turn => counts.orchestrations += 1,
+                Kind::Activity => counts.activities += 1,
+                Kind::Batch => counts.entities += 1,
+            }
+        }
+    }
+
     /// Fills in the result fields about workers.
     pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
         if let Some(check) = &mut fitness.size {
             return self.report_size_limits(partition, check);
+        }
+        if let Some(counts) = &mut fitness.backlog {
+            return self.count_work(partition, Party { site: &fitness.site, app: &fitness.app }, counts);
         }
         let mut needed: BTreeSet<Needed> = std::mem::take(&mut fitness.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {

@@ -24,7 +24,7 @@ mod status;
 mod sticky;
 mod timeouts;
 
-pub use coverage::{Needed, NeededKind, WorkerCoverage};
+pub use coverage::{Needed, NeededKind, WorkCounts, WorkerCoverage};
 pub use reassignment::NAME_UNSAID;
 pub use status::{AbandonedItem, ItemStatus, Load, Stage};
 

@@ -350,8 +350,8 @@ super::codes! { REQUEST_CODES
     }
     Error BACKEND_SERVICE "OL-2110" "gRPC service BackendService is not supported" {
         "The client called `BackendService`, the interface between the Durable Task Scheduler and the Azure Functions runtime or the Durable Task Framework. Outlast serves `TaskHubSidecarService`, which the standalone Durable Task SDKs use."
-        "Nothing was changed. This app cannot use Outlast as its storage provider."
-        "Host the orchestrations in a worker built with a standalone SDK; see docs/guides/from-durable-functions.md."
+        "Nothing was changed. The `azureManaged` storage provider cannot connect to Outlast."
+        "Use the storage provider `Outlast.DurableFunctions`, or a standalone SDK; see docs/guides/from-durable-functions.md."
     }
     Error DAPR_UNSUPPORTED "OL-2111" "Dapr Workflows feature is not supported" {
         "A Dapr client or workflow used a cross-app call, history propagation, a detached workflow or a rerun from an event."

@@ -1,0 +1,30 @@
+//! Counts the work that a site and app may take, for autoscalers.
+
+use engine::catalog::Party;
+use partition::dispatch::{WorkCounts, WorkerCoverage};
+use partition::messages::Unavailable;
+use partition::query;
+use peers::bulk;
+
+use crate::Hub;
+
+impl Hub {
+    /// Sums the items that partition leaders hold for dispatch. `None` if a leader's release cannot count them.
+    pub async fn backlog(&self, party: Party<'_>) -> Result<Option<WorkCounts>, Unavailable> {
+        let request = WorkerCoverage {
+            site: party.site.to_owned(),
+            app: party.app.to_owned(),
+            backlog: Some(WorkCounts::default()),
+            ..WorkerCoverage::default()
+        };
+        let partitions = Vec::from_iter(self.partition_ids());
+        let results = bulk::each(partitions, |id| self.query(id, query::Fitness(request.clone()))).await?;
+        Ok(results.iter().try_fold(WorkCounts::default(), |sum, result| {
+            result.backlog.map(|counts| WorkCounts {
+                orchestrations: sum.orchestrations + counts.orchestrations,
+                activities: sum.activities + counts.activities,
+                entities: sum.entities + counts.entities,
+            })
+        }))
+    }
+}
