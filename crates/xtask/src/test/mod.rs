@@ -8,6 +8,7 @@ mod blackbox;
 pub(crate) mod build;
 mod conda;
 mod deploy;
+mod dotnet;
 mod go;
 mod java;
 mod javascript;

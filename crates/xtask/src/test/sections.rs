@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::tally::Tally;
 use super::tools::Tool::{self, *};
-use super::{LIMIT, alerts, blackbox, build, deploy, javascript, namespaces, peers, python};
+use super::{LIMIT, alerts, blackbox, build, deploy, dotnet, javascript, namespaces, peers, python};
 use crate::process::{Program, cargo, program};
 use crate::tidy;
 
@@ -53,6 +53,12 @@ pub(super) const EXTENDED: &[Section] = &[
         "published SDKs, the browser, object stores and the other black-box tests",
         &[Python, Java, Go, Chromium, Helm],
         Run::Test(blackbox::rest),
+    ),
+    section(
+        "dotnet",
+        "the .NET SDK and the Durable Functions storage provider",
+        &[Dotnet, Python],
+        Run::Test(dotnet::run),
     ),
     section("counts", "benchmarks that count commits and bytes", &[], Run::Test(counts)),
     section(

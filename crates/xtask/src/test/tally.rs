@@ -79,8 +79,13 @@ impl Tally {
         if self.requires_tools {
             return self.fail(format!("{name}: {missing}"));
         }
-        println!("test {name} ... skipped, {missing}");
-        self.skipped.push(format!("{name}: {missing}"));
+        self.excuse(name, &missing.to_string());
+    }
+
+    /// Reports a test as skipped, even in CI.
+    pub(super) fn excuse(&mut self, name: &str, reason: &str) {
+        println!("test {name} ... skipped, {reason}");
+        self.skipped.push(format!("{name}: {reason}"));
     }
 
     /// Counts one check.

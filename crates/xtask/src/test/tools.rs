@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::{java, namespaces};
+use super::{dotnet, java, namespaces};
 use crate::process::program;
 
 /// A prerequisite of some tests.
@@ -12,6 +12,7 @@ pub(super) enum Tool {
     Python,
     Java,
     Go,
+    Dotnet,
     Chromium,
     Helm,
     Promtool,
@@ -34,6 +35,7 @@ impl Tool {
                 runs("python3", &["-c", "import ensurepip, sys; sys.exit(sys.version_info < (3, 11))"])
             }
             Self::Java => on_path("javac").filter(|it| java::is_recent(it)),
+            Self::Dotnet => on_path("dotnet").filter(|it| dotnet::has_recent_sdk(it)),
             Self::Go => runs("go", &["version"]),
             Self::Chromium => runs(&configured("OUTLAST_CHROMIUM", "chromium"), &["--version"]),
             Self::Helm => runs(&configured("OUTLAST_HELM", "helm"), &["version"]),
@@ -54,6 +56,7 @@ impl Tool {
         match self {
             Self::Python => "install Python 3.11 or later with its venv module (Debian: python3-venv)",
             Self::Java => "install a JDK, version 17 or later (Debian: default-jdk-headless)",
+            Self::Dotnet => "install the .NET 10 SDK with the ASP.NET Core runtime",
             Self::Go => "install Go 1.19 or later (Debian: golang-go)",
             Self::Chromium => "install chromium, or name its executable in OUTLAST_CHROMIUM",
             Self::Helm => "install helm, or name its executable in OUTLAST_HELM",

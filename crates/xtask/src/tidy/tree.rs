@@ -10,6 +10,8 @@ const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// Allowed file extensions. A new one needs review.
 const EXTENSIONS: &[&str] = &[
     "bin",
+    "cs",
+    "csproj",
     "css",
     "dockerignore",
     "go",
@@ -23,11 +25,13 @@ const EXTENSIONS: &[&str] = &[
     "mjs",
     "mod",
     "png",
+    "props",
     "proto",
     "py",
     "rs",
     "service",
     "sh",
+    "slnx",
     "sum",
     "svg",
     "toml",
