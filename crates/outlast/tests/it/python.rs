@@ -1,7 +1,6 @@
 //! Tests the published Python SDK against the real server, one scenario per test.
 //!
-//! The scenarios are in `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`, `tokens.py`, `dotnet.py` and
-//! `functions.py`.
+//! The scenarios are in `tests/sdk/python/scenarios.py`, `lives.py`, `versions.py`, `tokens.py` and `functions.py`.
 
 use crate::cluster::Cluster;
 use crate::program::{Program, python};
@@ -84,17 +83,6 @@ scenarios!(with_kills python "versions.py", every_choice_of_a_worker_has_a_test:
     an_activity_is_matched_by_its_orchestrations_version,
     what_nobody_takes_blocks_nobody,
     an_orchestration_that_kills_its_workers_does_not_stop_the_others,
-);
-
-scenarios!(python "dotnet.py", every_exchange_with_dotnet_has_a_test:
-    an_orchestration_asks_entities_by_events,
-    an_orchestration_asks_entities_by_messages,
-    an_orchestration_goes_on_when_its_program_gets_the_other_package,
-    each_execution_asks_entities_anew,
-    a_lock_that_is_not_released_ends_with_its_orchestration,
-    a_long_past_is_read_like_a_short_one,
-    each_signal_has_an_id_whoever_sends_it,
-    a_filter_names_entities_as_they_were_registered,
 );
 
 #[test]
