@@ -27,6 +27,8 @@ impl Node {
         hubs.retain(|hub| hub.name == name || hub.deleted.is_none() && hub.name.eq_ignore_ascii_case(name));
         Ok(match hubs.as_slice() {
             [only] if only.name != name => Some(only.name.clone()),
+            // A switchover has retired the hub, and this node has not closed it yet.
+            [] => Box::pin(self.respell_linked(name)).await?,
             _ => None,
         })
     }

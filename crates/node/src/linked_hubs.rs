@@ -39,7 +39,10 @@ pub(super) async fn check_owned(hub: Arc<Hub>) -> Result<Arc<Hub>, HubError> {
 impl Node {
     /// The error for a name that no hub has.
     pub async fn missing_hub(&self, name: &str) -> HubError {
-        let links = self.backups().await.map(|backups| backups.links).unwrap_or_default();
+        let links = match self.backups().await {
+            Ok(backups) => backups.links,
+            Err(error) => return error.into(),
+        };
         match links.into_iter().find(|link| link.hub == name) {
             Some(link) => HubError::Standby(link.hub, link.observed.owner_address),
             None => HubError::NotFound(name.to_owned()),
