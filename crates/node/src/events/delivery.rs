@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use super::lease;
 use super::receiver::Receiver;
-use super::sender::{Step, Terms, WebhookSender, pause_after};
+use super::sender::{Step, Terms, WebhookSender, RETRY};
 use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
@@ -130,7 +130,7 @@ impl Serving {
                     let hub = self.hub.name();
                     tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "event feed is not configured yet");
                     failures += 1;
-                    tokio::time::sleep(pause_after(failures)).await;
+                    tokio::time::sleep(RETRY.delay(failures, None)).await;
                 }
             }
         }

@@ -13,7 +13,7 @@ use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::{LeaseEvent, LeasePlace, TellOfLease};
 use partition::messages::Unavailable;
 
-use super::sender::pause_after;
+use super::sender::RETRY;
 use crate::{Hub, Node};
 
 /// The partition whose feed holds lease events.
@@ -37,7 +37,7 @@ pub(super) async fn tell(node: &Node, hub: &Hub, mut told: Option<LeasePlace>) {
             Err(why) => {
                 tracing::debug!(hub = hub.name(), %why, "lease events are delayed");
                 failures += 1;
-                tokio::time::sleep(pause_after(failures)).await;
+                tokio::time::sleep(RETRY.delay(failures, None)).await;
             }
         }
     }
@@ -95,7 +95,7 @@ pub(super) async fn append(hub: &Hub, event: LeaseEvent) -> bool {
                 Ok(_) | Err(_) => return true,
             }
         }
-        tokio::time::sleep(pause_after(attempt)).await;
+        tokio::time::sleep(RETRY.delay(attempt, None)).await;
     }
     false
 }

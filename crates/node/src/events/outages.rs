@@ -16,7 +16,7 @@ use runtime::webhook::post::{Connections, Outcome};
 use serde_json::json;
 
 use super::receiver::Receiver;
-use super::sender::pause_after;
+use super::sender::RETRY;
 use crate::Node;
 use crate::cluster::outages::{Outages, by_hub};
 
@@ -123,7 +123,7 @@ async fn deliver(node: &Node, subscription: &Subscription, receiver: &Receiver, 
         if !will_retry {
             return;
         }
-        tokio::time::sleep(pause_after(attempt)).await;
+        tokio::time::sleep(RETRY.delay(attempt, None)).await;
     }
 }
 

@@ -3,11 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::time::Timestamp;
-use http::{StatusCode, header};
-use partition::clock::timestamp;
+use runtime::retry::{RetryPolicy, retry_after};
+use http::StatusCode;
 use runtime::config::Subscription;
-use runtime::values::time::Time;
 use runtime::webhook::envelope::Format;
 use runtime::webhook::post::{self, Connections, Outcome, Post};
 use tokio::sync::Semaphore;
@@ -15,8 +13,8 @@ use tokio::sync::Semaphore;
 use crate::Node;
 
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// A receiver that keeps answering 410 is probed this rarely.
-const GONE_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// How often a receiver that keeps answering 410 is probed.
+const GONE_RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(1), Duration::from_secs(3_600));
 
 /// Shared by the senders of all partitions that this node leads.
 #[derive(Debug)]
@@ -32,26 +30,20 @@ pub(super) struct Receiver {
 struct Pause {
     /// Monotonic time before which nothing is sent.
     until: Duration,
-    /// Doubles with each round of requests that gets 410.
-    gone: Duration,
+    /// Consecutive rounds of requests that got 410.
+    gone: u32,
 }
 
 impl Pause {
     fn record(&mut self, status: StatusCode, retry_after: Option<Duration>, now: Duration) {
         if status != StatusCode::GONE {
-            self.gone = Duration::ZERO;
-        } else if now >= self.until {
-            self.gone = (self.gone * 2).clamp(Duration::from_secs(1), GONE_PAUSE_MAX);
-        }
-        let asked = retry_after.filter(|_| !status.is_success()).unwrap_or_default().min(RETRY_AFTER_MAX);
-        self.until = self.until.max(now + asked.max(self.gone));
-    }
+self.gone = 0;
+} else if now >= self.until {
+self.gone += 1;
+self.until = now + GONE_RETRY.delay(self.gone, None);
 }
-
-/// `Retry-After` is a number of seconds or an HTTP date.
-fn parse_retry_after(text: &str, now: Timestamp) -> Option<Duration> {
-    let date = || Some(Time::parse(text).ok()?.absolute()?.since(now));
-    text.trim().parse().ok().map(Duration::from_secs).or_else(date)
+self.until = self.until.max(now + retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
+    }
 }
 
 fn classify(format: Format, status: StatusCode) -> Outcome {
@@ -93,9 +85,7 @@ impl Receiver {
             Ok(head) => head,
             Err(outcome) => return Ok(outcome),
         };
-        let retry_after = head.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
-        let retry_after = retry_after.and_then(|text| parse_retry_after(text, timestamp(clock.wall())));
-        self.pause().record(head.status, retry_after, clock.monotonic());
+        self.pause().record(head.status, retry_after(&head, clock.wall()), clock.monotonic());
         Ok(classify(self.subscription.format, head.status))
     }
 
@@ -117,17 +107,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let texts = ["20", "Thu, 01 Jan 1970 00:02:00 GMT", "Thu, 01 Jan 1970 00:00:01 GMT", "-1", "soon"];
-        let waits = texts.map(|text| parse_retry_after(text, Timestamp::new(60, 0)).map(|it| it.as_secs()));
-        assert_eq!(waits, [Some(20), Some(60), Some(0), None, None]);
-    }
-
-    #[test]
     fn pauses_follow_retry_after_and_grow_while_the_receiver_is_gone() {
         let mut pause = Pause::default();
         for (now, status, retry_after, until) in [
-            (0, 202, Some(9), 0),
             (0, 429, Some(20), 20),
             (1, 200, None, 20),
             (20, 410, None, 21),

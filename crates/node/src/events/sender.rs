@@ -9,24 +9,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use runtime::retry::RetryPolicy;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{AcknowledgeFeed, Undelivered};
 use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent};
 use partition::mutants;
 use runtime::webhook::post::Outcome;
 
-/// Initial backoff, doubled after each further failure.
-const PAUSE_FIRST: Duration = Duration::from_secs(1);
-/// Maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The backoff of all webhook requests.
+pub(super) const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Settled events are acknowledged within this time, even while more are in flight.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(1);
-
-/// Backoff after `failures` consecutive failures.
-pub fn pause_after(failures: u32) -> Duration {
-    PAUSE_FIRST.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(PAUSE_MAX)
-}
 
 /// A subscription's delivery settings.
 #[derive(Debug, Clone)]
@@ -251,7 +245,7 @@ impl WebhookSender {
                 self.settle(&batch, Some(&why));
             }
             Outcome::Failed(_) => {
-                self.pause_until = now + pause_after(batch.attempts);
+                self.pause_until = now + RETRY.delay(batch.attempts, None);
                 self.batch = Some(batch);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use runtime::retry::Throttle;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -32,6 +33,7 @@ pub(super) struct Collector {
     connector: HttpsConnector<HttpConnector>,
     /// Discarded after a timeout, because a hung HTTP/2 connection would be reused.
     pool: Option<Pool>,
+pub(super) throttle: Throttle,
 }
 
 impl Collector {
@@ -65,7 +67,7 @@ impl Collector {
             protocol: config.protocol,
             headers,
             connector: HttpsConnector::from((tcp, tls)),
-            pool: None,
+            pool: None, throttle: Throttle::default(),
         })
     }
 
@@ -101,6 +103,7 @@ impl Collector {
         let response = pool.request(self.request(message)).await;
         let (head, body) =
             response.map_err(|error| ExportError::Retryable(with_causes(&error)))?.into_parts();
+self.throttle.record(&head);
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok();
         let why = format!("the collector responded with HTTP status {}", head.status);
         match head.status.as_u16() {

@@ -8,6 +8,7 @@ mod encode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::retry::RetryPolicy;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
@@ -20,7 +21,7 @@ use crate::Node;
 /// How long spans accumulate before an export.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
 const BATCH_SPANS_MAX: usize = 1_024;
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_millis(400), Duration::from_secs(30));
 /// How long the last export may delay shutdown.
 const FLUSH_WAIT: Duration = Duration::from_secs(1);
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
@@ -85,8 +86,7 @@ impl Exporter<'_> {
     async fn export(&mut self, count: usize) {
         let seed = self.node.platform().entropy.next_u64();
         let body = encode::request(self.resource(), &self.pending[..count], seed);
-        let mut delay = BATCH_DELAY;
-        loop {
+        for failures in 1..u32::MAX {
             let sent = self.collector.send(&body).await;
             match sent {
                 Ok(()) => return,
@@ -96,8 +96,7 @@ impl Exporter<'_> {
                 }
                 Err(ExportError::Retryable(why)) => self.warn(&why),
             }
-            delay = (delay * 2).min(RETRY_DELAY_MAX);
-            sleep(delay).await;
+            sleep(RETRY.delay(failures, self.collector.throttle.remaining())).await;
         }
     }
 

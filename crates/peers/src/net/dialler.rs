@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::retry::RetryPolicy;
 use engine::id::NodeId;
 use platform::Entropy;
 use runtime::observe::codes;
@@ -23,7 +24,7 @@ use super::session;
 use super::sessions::{Addresses, Shared};
 use super::tls;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Interval between direct attempts while relayed, in multiples of `silence_max`.
 const DETOUR: u32 = 2;
@@ -32,7 +33,7 @@ const YIELDED: Duration = Duration::from_millis(300);
 
 /// Runs until the node leaves the peer list.
 pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Receiver<Addresses>) {
-    let mut pause = Duration::ZERO;
+    let mut failures = 0;
     // The relayed session, which ends with this dialler.
     let mut detours = JoinSet::new();
     loop {
@@ -40,6 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
         while detours.try_join_next().is_some() {}
         let before = shared.table.is_detour(node);
         let yielded = if shared.own.identity.node < node { Duration::ZERO } else { YIELDED };
+let pause = if failures == 0 { Duration::ZERO } else { RETRY.delay(failures, None) };
         let pausing = if before.is_some() { shared.settings.silence_max * DETOUR } else { pause };
         tokio::time::sleep(drawn(&*shared.entropy, pausing) + yielded).await;
         let nodes = addresses.borrow().clone();
@@ -58,10 +60,10 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
                 shared.quiet.forget(node);
                 run_session(&shared, greeted).await;
                 let lived = shared.clock.monotonic().saturating_sub(began);
-                pause = if lived > PAUSE_MAX { PAUSE_MIN } else { longer(pause) };
+                failures = if lived > PAUSE_MAX { 1 } else { failures + 1 };
             }
             Err(trouble) => {
-                pause = longer(pause);
+                failures += 1;
                 shared.quiet.tell_dialled(node, address, &trouble);
                 if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
                 {
@@ -131,10 +133,6 @@ async fn take_detour(
     Some(greeted)
 }
 
-fn longer(pause: Duration) -> Duration {
-    (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
-}
-
 /// Jitters a delay to between half and all of it.
 fn drawn(entropy: &dyn Entropy, pause: Duration) -> Duration {
     let half = pause / 2;
@@ -149,12 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn backoff_grows_to_its_limit_with_jitter() {
-        let mut pauses = vec![PAUSE_MIN];
-        while let Some(last) = pauses.last().copied().filter(|last| *last < PAUSE_MAX) {
-            pauses.push(longer(last));
-        }
-        assert_eq!(pauses.len(), 6, "{pauses:?}");
+    fn jitter_keeps_at_least_half_of_the_delay() {
         let entropy = SimEntropy::new(1);
         let found: Vec<_> = (0..20).map(|_| drawn(&entropy, PAUSE_MAX)).collect();
         assert!(found.iter().all(|pause| (PAUSE_MAX / 2..=PAUSE_MAX).contains(pause)));

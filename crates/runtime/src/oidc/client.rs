@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::config::parse_receiver;
 use crate::observe::log::with_causes;
+use crate::retry::Throttle;
 use crate::webhook::post::{self, Connections};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,11 +20,12 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Client {
     issuer: String,
     connections: Connections,
+throttle: Throttle,
 }
 
 impl Client {
     pub(super) fn new(issuer: &str) -> Self {
-        Self { issuer: issuer.to_owned(), connections: post::connect(issuer.starts_with("https://"), 0) }
+        Self { issuer: issuer.to_owned(), connections: post::connect(issuer.starts_with("https://"), 0), throttle: Throttle::default() }
     }
 
     /// Looks up an endpoint, such as `jwks_uri`, in the discovery document.
@@ -56,9 +58,12 @@ impl Client {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Value, String> {
+self.throttle.wait(TIMEOUT / 2).await?;
         let response = self.connections.request(request).await.map_err(|error| with_causes(&error))?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
+        let (head, body) = response.into_parts();
+self.throttle.record(&head);
+let status = head.status;
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         match serde_json::from_slice::<Value>(&body.map_err(|error| error.to_string())?.to_bytes()) {
             Ok(json) if status.is_success() => Ok(json),
             Ok(json) => Err(format!("answered {status}: {:.100}", json["error"].to_string())),

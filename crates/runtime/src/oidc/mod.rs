@@ -24,11 +24,12 @@ use tokio::sync::{Notify, watch};
 use self::client::Client;
 use self::keys::KeySet;
 use crate::config::Oidc;
+use crate::retry::RetryPolicy;
 use crate::observe::codes;
 
 /// Bounds how long a withdrawn key is still trusted.
 const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
-const RETRY_EVERY: Duration = Duration::from_secs(15);
+const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(2), Duration::from_secs(15));
 /// Minimum pause between fetches, since any caller can present an unknown key.
 const REFRESH_PAUSE: Duration = Duration::from_secs(2);
 /// How long such a caller waits for the next fetch.
@@ -142,6 +143,7 @@ impl Provider {
 
     /// Keeps the keys current until cancelled.
     pub async fn follow_keys(&self) {
+let mut failures = 0;
         loop {
             let (keys, failure) = match self.fetch_keys().await {
                 Ok(keys) => (Arc::new(keys), None),
@@ -151,7 +153,8 @@ impl Provider {
                 let (code, why) = (codes::OIDC_UNAVAILABLE.id, failure.as_deref());
                 tracing::warn!(code, why, "failed to fetch the OIDC provider's keys");
             }
-            let interval = if failure.is_some() { RETRY_EVERY } else { REFRESH_EVERY };
+            failures = if failure.is_some() { failures + 1 } else { 0 };
+let interval = if failure.is_some() { RETRY.delay(failures, None) } else { REFRESH_EVERY };
             self.state.send_replace(Arc::new(State { keys, failure, verified: Mutex::default() }));
             tokio::time::sleep(REFRESH_PAUSE).await;
             drop(tokio::time::timeout(interval, self.refresh.notified()).await);

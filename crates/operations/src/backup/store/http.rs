@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use runtime::retry::Throttle;
 use http_body_util::{BodyExt, Full, Limited};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -19,14 +20,18 @@ const IDLE_CONNECTIONS_MAX: usize = 16;
 pub(super) struct Transport {
     connections: Connections,
     timeout: Duration,
+/// `object_store` retries by itself, but ignores `Retry-After`.
+throttle: Throttle,
 }
 
 impl Transport {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self { connections: post::connect(true, IDLE_CONNECTIONS_MAX), timeout }
+        Self { connections: post::connect(true, IDLE_CONNECTIONS_MAX), timeout, throttle: Throttle::default() }
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+let resumed = self.throttle.wait(self.timeout).await;
+resumed.map_err(|why| HttpError::new_boxed(HttpErrorKind::Connect, why.into()))?;
         let (head, body) = request.into_parts();
         let request = http::Request::from_parts(head, Full::new(body.collect().await?.to_bytes()));
         let response = self.connections.request(request).await.map_err(|error| {
@@ -34,6 +39,7 @@ impl Transport {
             HttpError::new_boxed(kind, with_causes(&error).into())
         })?;
         let (head, body) = response.into_parts();
+self.throttle.record(&head);
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?;
         Ok(http::Response::from_parts(head, body.to_bytes().into()))

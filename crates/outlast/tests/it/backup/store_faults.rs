@@ -44,6 +44,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         (free(), "OL-6003", "refused"),
         (hanging.local_addr().unwrap().to_string(), "OL-6003", "no response within"),
         (endpoint_answering("507 Insufficient Storage"), "OL-6003", "Insufficient Storage"),
+        (endpoint_answering("503 Slow Down\r\nRetry-After: 200"), "OL-6003", "Retry-After"),
         (endpoint_answering("403 Forbidden"), "OL-6004", "403"),
         (endpoint_answering("501 Not Implemented"), "OL-6005", "create-only"),
         (endpoint_answering("200 OK"), "OL-6005", "create-only"),

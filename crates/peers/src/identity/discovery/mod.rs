@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::retry::RetryPolicy;
 use futures_util::future::join_all;
 use platform::{Clock, Disk, Entropy};
 use runtime::config::{BootstrapPeer, Config};
@@ -33,7 +34,7 @@ use crate::net::{Connector, tls};
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// The catalog audits the joins that it refuses, so they are retried less and less often.
-const JOIN_DELAY_MAX: Duration = Duration::from_secs(15);
+const JOIN_RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(1), Duration::from_secs(15));
 /// How often an unchanged reason for waiting is logged.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -107,7 +108,7 @@ impl<'a> Discovery<'a> {
             tls: tls::bootstrapping(Arc::clone(&self.clock)).map_err(|why| unusable(&why))?,
             secret: self.secret.read()?,
         };
-        let (mut previous, mut join_delay) = (Round::new(), ROUND_INTERVAL);
+        let (mut previous, mut failed_joins) = (Round::new(), 0);
         let (mut reported, mut reported_at) = (None, Duration::ZERO);
         loop {
             // The file may be in the middle of an update.
@@ -125,8 +126,8 @@ impl<'a> Discovery<'a> {
                 Decision::Join { me, members } => match self.join(&client, &peers[me], &members).await? {
                     Ok(record) => return Ok(record),
                     Err(why) => {
-                        join_delay = (join_delay * 2).min(JOIN_DELAY_MAX);
-                        (why, join_delay)
+                        failed_joins += 1;
+                        (why, JOIN_RETRY.delay(failed_joins, None))
                     }
                 },
             };
