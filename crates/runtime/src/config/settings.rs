@@ -365,7 +365,7 @@ pub const SETTINGS: &[Setting] = &[
         "log.level",
         Kind::Text,
         "info",
-        "Minimum log level (`error`, `warn`, `info`, `debug`, `trace`), or a filter such as `info,server::dispatch=debug,ingress=debug`. Warnings are sampled after 512 with the same code in a minute; the `left_out` field counts those suppressed.",
+        "Minimum log level (`error`, `warn`, `info`, `debug`, `trace`), or a filter such as `info,partition::dispatch=debug,ingress=debug`. Warnings are sampled after 512 with the same code in a minute; the `left_out` field counts those suppressed.",
     ),
     setting(
         "log.color",

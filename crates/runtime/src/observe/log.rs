@@ -14,12 +14,12 @@ use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
-use tracing_subscriber::{EnvFilter, Layer, Registry};
+use tracing_subscriber::{Layer, Registry};
 
+use super::log_filter::filter;
 use super::log_settings::{Color, Format, Log};
 use crate::observe::floods::Floods;
 use crate::observe::relay::Relay;
@@ -44,7 +44,7 @@ pub type WallClock = Box<dyn Fn() -> Duration + Send + Sync>;
 pub enum Error {
     /// `log.level` is not a filter.
     #[error(
-        "log.level: `{0}` is neither a level (`error`, `warn`, `info`, `debug`, `trace`) nor a filter such as `info,server=debug`"
+        "log.level: `{0}` is neither a level (`error`, `warn`, `info`, `debug`, `trace`) nor a filter such as `info,node=debug`"
     )]
     Level(String),
     /// A global subscriber is already installed.
@@ -66,12 +66,6 @@ pub fn install(config: &Log, output: Output, clock: WallClock) -> Result<(), Err
     };
     let subscriber = Registry::default().with(filter).with(lines);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Twice)
-}
-
-/// Rejects a bare word that is not a level: it would parse as a module name and suppress all other logs.
-fn filter(text: &str) -> Option<EnvFilter> {
-    let is_meant = |part: &str| part.contains('=') || part.trim().parse::<LevelFilter>().is_ok();
-    EnvFilter::try_new(text).ok().filter(|_| text.split(',').all(is_meant))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

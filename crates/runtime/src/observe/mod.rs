@@ -5,6 +5,7 @@
 pub mod codes;
 mod floods;
 pub mod log;
+mod log_filter;
 pub(crate) mod log_settings;
 pub mod metrics;
 pub mod pulse;
