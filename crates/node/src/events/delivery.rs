@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use super::lease;
 use super::receiver::Receiver;
-use super::sender::{Step, Terms, WebhookSender, RETRY};
+use super::sender::{RETRY, Step, Terms, WebhookSender};
 use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
 
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use runtime::retry::{RetryPolicy, retry_after};
 use http::StatusCode;
 use runtime::config::Subscription;
+use runtime::retry::{RetryPolicy, retry_after};
 use runtime::webhook::envelope::Format;
 use runtime::webhook::post::{self, Connections, Outcome, Post};
 use tokio::sync::Semaphore;
@@ -37,12 +37,12 @@ struct Pause {
 impl Pause {
     fn record(&mut self, status: StatusCode, retry_after: Option<Duration>, now: Duration) {
         if status != StatusCode::GONE {
-self.gone = 0;
-} else if now >= self.until {
-self.gone += 1;
-self.until = now + GONE_RETRY.delay(self.gone, None);
-}
-self.until = self.until.max(now + retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
+            self.gone = 0;
+        } else if now >= self.until {
+            self.gone += 1;
+            self.until = now + GONE_RETRY.delay(self.gone, None);
+        }
+        self.until = self.until.max(now + retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
     }
 }
 

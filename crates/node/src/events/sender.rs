@@ -9,11 +9,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use runtime::retry::RetryPolicy;
 use engine::partition::effect::Growth;
 use engine::partition::feed::command::{AcknowledgeFeed, Undelivered};
 use engine::partition::feed::{DeadLetter, Lifecycle, LifecycleEvent};
 use partition::mutants;
+use runtime::retry::RetryPolicy;
 use runtime::webhook::post::Outcome;
 
 /// The backoff of all webhook requests.

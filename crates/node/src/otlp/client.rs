@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use runtime::retry::Throttle;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -12,6 +11,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use runtime::config::{OtlpProtocol, Tracing};
 use runtime::observe::log::with_causes;
+use runtime::retry::Throttle;
 use rustls::{ClientConfig, RootCertStore};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ pub(super) struct Collector {
     connector: HttpsConnector<HttpConnector>,
     /// Discarded after a timeout, because a hung HTTP/2 connection would be reused.
     pool: Option<Pool>,
-pub(super) throttle: Throttle,
+    pub(super) throttle: Throttle,
 }
 
 impl Collector {
@@ -67,7 +67,8 @@ impl Collector {
             protocol: config.protocol,
             headers,
             connector: HttpsConnector::from((tcp, tls)),
-            pool: None, throttle: Throttle::default(),
+            pool: None,
+            throttle: Throttle::default(),
         })
     }
 
@@ -103,7 +104,7 @@ impl Collector {
         let response = pool.request(self.request(message)).await;
         let (head, body) =
             response.map_err(|error| ExportError::Retryable(with_causes(&error)))?.into_parts();
-self.throttle.record(&head);
+        self.throttle.record(&head);
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok();
         let why = format!("the collector responded with HTTP status {}", head.status);
         match head.status.as_u16() {

@@ -8,11 +8,11 @@ mod encode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::retry::RetryPolicy;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
 use runtime::tasks::Supervisor;
+use runtime::retry::RetryPolicy;
 use tokio::time::{sleep, timeout};
 
 use self::client::{Collector, ExportError};

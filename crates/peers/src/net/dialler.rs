@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::retry::RetryPolicy;
 use engine::id::NodeId;
 use platform::Entropy;
 use runtime::observe::codes;
+use runtime::retry::RetryPolicy;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -41,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
         while detours.try_join_next().is_some() {}
         let before = shared.table.is_detour(node);
         let yielded = if shared.own.identity.node < node { Duration::ZERO } else { YIELDED };
-let pause = if failures == 0 { Duration::ZERO } else { RETRY.delay(failures, None) };
+        let pause = if failures == 0 { Duration::ZERO } else { RETRY.delay(failures, None) };
         let pausing = if before.is_some() { shared.settings.silence_max * DETOUR } else { pause };
         tokio::time::sleep(drawn(&*shared.entropy, pausing) + yielded).await;
         let nodes = addresses.borrow().clone();

@@ -20,12 +20,16 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Client {
     issuer: String,
     connections: Connections,
-throttle: Throttle,
+    throttle: Throttle,
 }
 
 impl Client {
     pub(super) fn new(issuer: &str) -> Self {
-        Self { issuer: issuer.to_owned(), connections: post::connect(issuer.starts_with("https://"), 0), throttle: Throttle::default() }
+        Self {
+            issuer: issuer.to_owned(),
+            connections: post::connect(issuer.starts_with("https://"), 0),
+            throttle: Throttle::default(),
+        }
     }
 
     /// Looks up an endpoint, such as `jwks_uri`, in the discovery document.
@@ -58,11 +62,11 @@ impl Client {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Value, String> {
-self.throttle.wait(TIMEOUT / 2).await?;
+        self.throttle.wait(TIMEOUT / 2).await?;
         let response = self.connections.request(request).await.map_err(|error| with_causes(&error))?;
         let (head, body) = response.into_parts();
-self.throttle.record(&head);
-let status = head.status;
+        self.throttle.record(&head);
+        let status = head.status;
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         match serde_json::from_slice::<Value>(&body.map_err(|error| error.to_string())?.to_bytes()) {
             Ok(json) if status.is_success() => Ok(json),

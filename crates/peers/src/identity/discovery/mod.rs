@@ -14,11 +14,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::retry::RetryPolicy;
 use futures_util::future::join_all;
 use platform::{Clock, Disk, Entropy};
 use runtime::config::{BootstrapPeer, Config};
 use runtime::observe::codes;
+use runtime::retry::RetryPolicy;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
