@@ -33,3 +33,33 @@ impl Node {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::Command;
+    use engine::catalog::backup::{BACKUP_SINCE, ChangeLink, JoinLink, LinkStep};
+    use platform::fault::SimDisk;
+
+    use crate::testing::cluster::{Net, start, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_linked_hub_keeps_its_spelling_between_retirement_and_closing() {
+        let net = Net::new();
+        let member = start(&net, 1, SimDisk::new(1)).await;
+        let node = &member.node;
+        member.has_voters(1).await;
+        until(async || node.has_edition(BACKUP_SINCE).await == Ok(true)).await;
+        let mut join = JoinLink::default();
+        join.config.cluster = "east".to_owned();
+        let join = ChangeLink { hub: "retired".to_owned(), step: Some(LinkStep::Join(join)) };
+        node.change_layout(Command::ChangeLink(join)).await.unwrap();
+        until(async || node.respell_hub("Retired").await.is_ok_and(|it| it.is_some())).await;
+
+        let still_open = member.hub().await;
+        node.hubs.write().unwrap().insert("retired".to_owned(), still_open);
+        assert_eq!(node.respell_hub("Retired").await, Ok(Some("retired".to_owned())));
+        node.hubs.write().unwrap().remove("retired");
+        member.end(&net).await;
+        net.cable.unplug();
+    }
+}
