@@ -7,6 +7,7 @@ use engine::catalog::services::Artifact;
 use http_body_util::{BodyExt as _, Full, Limited};
 use runtime::auth::PROBE_HEADER;
 use runtime::observe::log::with_causes;
+use runtime::retry::Throttle;
 use runtime::webhook::post;
 use sha2::{Digest as _, Sha256};
 use url::Url;
@@ -108,6 +109,10 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
             let body = Limited::new(body, BYTES_MAX).collect().await;
             return body.map(|it| it.to_bytes()).map_err(|it| it.to_string());
         }
+        // The supervisor retries a failed download, so the pause that the server asks for passes here.
+        let throttle = Throttle::default();
+        throttle.record(&head);
+        tokio::time::sleep(throttle.remaining().unwrap_or_default()).await;
         let location = head.headers.get(http::header::LOCATION).filter(|_| head.status.is_redirection());
         url = location
             .and_then(|it| url.join(it.to_str().ok()?).ok())
