@@ -134,10 +134,7 @@ impl Server {
         let backup = BackupService::new(Arc::clone(&stores));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
-        tasks.spawn_critical(
-            "operations",
-            Box::pin(operations::offline::announce::run(Arc::clone(&stores), until(Phase::Stopped))),
-        );
+        operations::offline::announce::spawn(&stores, &tasks);
         operations::unattended::spawn(&stores, &until_drain);
         watchdog::spawn(&node, &tasks);
         let calls = CallThreads::of(&node)?;
@@ -157,17 +154,10 @@ impl Server {
         events::spawn(&node, &tasks);
         schedules::spawn(&node, &until_drain);
         retention::spawn(&node, &until_drain);
-        tasks.spawn_critical(
-            "operations",
-            Box::pin(operations::recovery::run(Arc::clone(&stores), until(Phase::Draining))),
-        );
+        operations::recovery::spawn(&stores, &until_drain);
         operations::upgrade::spawn(&node, &until_drain);
         let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
-        tasks.spawn_critical(
-            "operations",
-            Box::pin(Arc::clone(&backup).run_links(listens.unwrap_or_default(), until(Phase::Stopped))),
-        );
-        tasks.spawn_critical("operations", Box::pin(backup.run(until(Phase::Stopped))));
+        operations::backup::spawn(&backup, &tasks, listens.unwrap_or_default());
         queued::spawn(&node, &until_drain);
         spawn_warnings(&node, &tasks);
         Ok(Self {

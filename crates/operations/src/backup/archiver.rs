@@ -17,12 +17,13 @@ use node::{Hub, for_each_leadership};
 use partition::core::Partition;
 use partition::maintenance::{MaintenanceStatus, Signals};
 use partition::messages::Unavailable;
+use procedures::uploader::{Host, Uploader};
 use runtime::observe::codes::{self, Code};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::blocking::resume_panic;
 use super::events::FeedReporter;
-use super::uploader::{Host, Uploader};
 use super::{BackupError, BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
@@ -102,7 +103,7 @@ impl Leader {
         loop {
             tokio::select! {
                 biased;
-                Some(ended) = snapshots.join_next() => uploader.finished = ended.ok(),
+                Some(ended) = snapshots.join_next() => uploader.finished = resume_panic(ended),
                 _ = ticks.tick() => {}
                 Ok(()) = signals.changed() => {}
             }

@@ -2,14 +2,21 @@
 //! that a restore needs whenever the audit log has grown.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use engine::catalog::{CreateHub, HubView};
 use engine::id::HubId;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
+use node::jobs::{Job, JobError, JobSpec, Next};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::publish::definition;
-use super::{BackupError, BackupService, SURVEY_EVERY};
+use super::{BackupError, BackupService, is_in_use};
+
+/// Changes within this time share one catalog snapshot.
+const BATCH_FOR: Duration = Duration::from_secs(1);
 
 /// What this leader has already done, so that an unchanged catalog costs no request to a store or a partition.
 #[derive(Default)]
@@ -18,28 +25,42 @@ struct Published {
     hubs: BTreeMap<HubId, (u64, CreateHub)>,
 }
 
-impl BackupService {
-    pub(super) async fn coordinate(&self) {
-        let (mut published, mut is_failing) = (Published::default(), false);
-        loop {
-            if self.node.leads_catalog() {
-                let outcome = Box::pin(self.publish_changes(&mut published)).await;
-                if let (Err(error), false) = (&outcome, is_failing) {
-                    tracing::warn!(code = codes::BACKUP_LAGGING.id, %error, "hub definitions are not backed up yet");
-                }
-                is_failing = outcome.is_err();
-            } else {
-                published = Published::default();
-            }
-            tokio::time::sleep(SURVEY_EVERY).await;
-        }
-    }
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("backup coordinator").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| Coordinator {
+        service,
+        published: Published::default(),
+        is_failing: false,
+    });
+}
 
-    async fn publish_changes(&self, published: &mut Published) -> Result<(), BackupError> {
-        let audit_number = self.node.cluster_settings().await?.audit_head.map_or(0, |last| last.number);
-        if audit_number == published.audit_number {
-            return Ok(());
-        }
+struct Coordinator {
+    service: Arc<BackupService>,
+    published: Published,
+    is_failing: bool,
+}
+
+impl Job for Coordinator {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let settings = self.service.node.cluster_settings().await?;
+            let audit_number = settings.audit_head.map_or(0, |last| last.number);
+            if audit_number == self.published.audit_number {
+                return Ok(Next::Idle);
+            }
+            tokio::time::sleep(BATCH_FOR).await;
+            let outcome = Box::pin(self.service.publish_changes(&mut self.published, audit_number)).await;
+            if let (Err(error), false) = (&outcome, self.is_failing) {
+                tracing::warn!(code = codes::BACKUP_LAGGING.id, %error, "hub definitions are not backed up yet");
+            }
+            self.is_failing = outcome.is_err();
+            Ok(outcome.map(|()| Next::Idle)?)
+        })
+    }
+}
+
+impl BackupService {
+    async fn publish_changes(&self, published: &mut Published, audit_number: u64) -> Result<(), BackupError> {
         let (mut hubs, leases) = (self.node.hubs().await?, self.node.leases().await?);
         let version = |hub: &HubView| (hub.backup.generation, definition(hub, &leases));
         hubs.retain(|hub| {

@@ -1,11 +1,13 @@
 //! A node's access to object stores, which backup, recovery, drills, hosting and bootstrap share.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use archive::{Archive, Bucket, retention};
 use bytes::Bytes;
 use engine::catalog::HubView;
 use engine::catalog::backup::BACKUP_SINCE;
+use engine::serving::Group;
 use node::Node;
 use tokio::sync::Semaphore;
 
@@ -17,12 +19,18 @@ pub struct ObjectStores {
     pub(super) node: Arc<Node>,
     clients: store::Stores,
     stagings: Semaphore,
+    staging_locks: Mutex<BTreeMap<Group, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl ObjectStores {
     /// Connects to nothing until a location is used.
     pub fn new(node: Arc<Node>) -> Arc<Self> {
-        Arc::new(Self { node, clients: store::Stores::default(), stagings: Semaphore::new(TRANSFERS_MAX) })
+        Arc::new(Self {
+            node,
+            clients: store::Stores::default(),
+            stagings: Semaphore::new(TRANSFERS_MAX),
+            staging_locks: Mutex::default(),
+        })
     }
 
     /// The node whose settings and credentials it uses.
@@ -58,10 +66,17 @@ impl ObjectStores {
         Bytes::copy_from_slice(&self.node.platform().entropy.next_u64().to_be_bytes())
     }
 
+    /// The lock on a partition's staged files.
+    pub(super) fn staging_lock(&self, group: Group) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.staging_locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(locks.entry(group).or_default())
+    }
+
     /// Runs `work`, which may block on the disk, in one of the node's staging slots while the archive is pinned.
     ///
     /// The pin is best effort, so that read-only credentials suffice. Without it retention can make `work` fail.
-    pub(crate) async fn staging<T: Send + 'static>(
+    pub(super) async fn staging<T: Send + 'static>(
         &self,
         archive: &Archive,
         work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,

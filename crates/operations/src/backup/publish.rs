@@ -10,8 +10,8 @@ use engine::catalog::{
 use engine::partition::maintenance::Operation;
 use node::Hub;
 use partition::maintenance::MaintenanceStatus;
+use procedures::uploader::archive_not_found;
 
-use super::uploader::archive_not_found;
 use super::{BackupError, ObjectStores};
 
 impl ObjectStores {

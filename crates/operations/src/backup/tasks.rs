@@ -3,10 +3,12 @@
 //! A task that nobody polls is cancelled, so an interrupted command frees its staging slot and scratch files.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use archive::stage::Meter;
+use futures_util::FutureExt as _;
 use runtime::observe::codes::{self, Code};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -112,6 +114,10 @@ impl Tasks {
         }
         let ((done, outcome), polled) = (watch::channel(None), Arc::new(Notify::new()));
         let polls = Arc::clone(&polled);
+        let why = "the task panicked; see the node's log, and repeat the command";
+        let work = AssertUnwindSafe(work)
+            .catch_unwind()
+            .map(|it| it.unwrap_or_else(|_| Err((&codes::INTERNAL, why.to_owned()))));
         let run = async move {
             let abandoned = async { while timeout(ABANDONED_AFTER, polls.notified()).await.is_ok() {} };
             tokio::select! {
@@ -189,6 +195,15 @@ mod tests {
         assert_eq!(is_done(&tasks, "good", "b").await, Err(&codes::BACKUP_TASK_NOT_FOUND));
         pass(RESULT_KEPT_FOR).await;
         assert_eq!(is_done(&tasks, "good", "a").await, Err(&codes::BACKUP_TASK_NOT_FOUND));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_that_panics_fails_and_frees_its_slot() {
+        let tasks = Tasks::default();
+        for id in (0..=RUNNING_PER_CALLER_MAX).map(|id| id.to_string()) {
+            tasks.start(info(&id, "a"), async { panic!("staging failed") }).unwrap();
+            assert_eq!(is_done(&tasks, &id, "a").await, Err(&codes::INTERNAL));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,12 +7,19 @@ use std::time::Duration;
 use archive::retention;
 use archive::stage::{Meter, stage_hub};
 use engine::catalog::HubView;
+use engine::id::HubId;
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::partition::view;
+use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use runtime::observe::codes;
+use runtime::observe::metrics::BackupReporter;
+use runtime::tasks::Supervisor;
+use tokio::sync::watch;
 
 use super::events::FeedReporter;
-use super::{BackupError, BackupService, RestorePoint, Selector};
+use super::{BackupError, BackupService, RestorePoint, Selector, is_in_use};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often the catalog leader reads the verification records.
@@ -76,57 +83,8 @@ impl BackupService {
         self.stores.staging(&archive, work).await
     }
 
-    pub(super) async fn verify_regularly(&self) {
-        let mut feeds = BTreeMap::new();
-        let (mut verifications, mut failures, mut pruned) =
-            (self.verifications.subscribe(), BTreeMap::new(), BTreeMap::new());
-        loop {
-            let mut hubs = if self.node.leads_catalog() {
-                self.node.hubs().await.unwrap_or_default()
-            } else {
-                Vec::new()
-            };
-            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
-            failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
-            feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
-            for hub in &hubs {
-                let outcome = Box::pin(self.maintain(hub, pruned.entry(hub.id).or_default())).await;
-                if let Ok(cause) = &outcome
-                    && let Ok(open) = self.node.hub(&hub.name).await
-                {
-                    let problem = cause.clone().map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
-                    feeds
-                        .entry(hub.id)
-                        .or_insert_with(FeedReporter::of_verifier)
-                        .report(&self.node, &open, problem)
-                        .await;
-                }
-                match outcome {
-                    Ok(None) => drop(failures.remove(&hub.backup.archive)),
-                    Ok(Some(cause)) => {
-                        let reporter = failures
-                            .entry(hub.backup.archive.clone())
-                            .or_insert_with(|| self.node.metrics().backups.reporter(&hub.name));
-                        let code = &codes::BACKUP_VERIFY_FAILED;
-                        if reporter.report(None, Some((code, cause.clone()))) {
-                            tracing::error!(code = code.id, hub = hub.name, cause, "{}", code.title);
-                        }
-                    }
-                    // The archivers report a store that fails.
-                    Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
-                }
-            }
-            let pause = LOOK_EVERY.min(self.node.config().backup.verify_interval);
-            let _either = tokio::time::timeout(pause, verifications.changed()).await;
-        }
-    }
-
     /// Verifies a hub if that is due, and prunes once after each verification. Returns why the last one failed.
-    async fn maintain(
-        &self,
-        hub: &HubView,
-        pruned: &mut engine::time::Timestamp,
-    ) -> Result<Option<String>, BackupError> {
+    async fn maintain(&self, hub: &HubView, pruned: &mut Timestamp) -> Result<Option<String>, BackupError> {
         let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let pause = if last.as_ref().is_some_and(|it| it.error.is_empty()) {
@@ -170,5 +128,68 @@ impl BackupService {
             }
         }
         Ok(Some(last.error).filter(|error| !error.is_empty()))
+    }
+}
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("backup verifier").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| Verifier {
+        verifications: service.verifications.subscribe(),
+        service,
+        feeds: BTreeMap::new(),
+        failures: BTreeMap::new(),
+        pruned: BTreeMap::new(),
+    });
+}
+
+struct Verifier {
+    service: Arc<BackupService>,
+    verifications: watch::Receiver<()>,
+    feeds: BTreeMap<HubId, FeedReporter>,
+    /// The health findings of failed verifications, by archive id.
+    failures: BTreeMap<String, BackupReporter>,
+    /// The time of the verification after which each hub was last pruned.
+    pruned: BTreeMap<HubId, Timestamp>,
+}
+
+impl Job for Verifier {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let Self { service, verifications, feeds, failures, pruned } = self;
+            let mut hubs = service.node.hubs().await?;
+            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
+            failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
+            feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
+            for hub in &hubs {
+                let outcome = Box::pin(service.maintain(hub, pruned.entry(hub.id).or_default())).await;
+                if let Ok(cause) = &outcome
+                    && let Ok(open) = service.node.hub(&hub.name).await
+                {
+                    let problem = cause.clone().map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
+                    feeds
+                        .entry(hub.id)
+                        .or_insert_with(FeedReporter::of_verifier)
+                        .report(&service.node, &open, problem)
+                        .await;
+                }
+                match outcome {
+                    Ok(None) => drop(failures.remove(&hub.backup.archive)),
+                    Ok(Some(cause)) => {
+                        let reporter = failures
+                            .entry(hub.backup.archive.clone())
+                            .or_insert_with(|| service.node.metrics().backups.reporter(&hub.name));
+                        let code = &codes::BACKUP_VERIFY_FAILED;
+                        if reporter.report(None, Some((code, cause.clone()))) {
+                            tracing::error!(code = code.id, hub = hub.name, cause, "{}", code.title);
+                        }
+                    }
+                    // The archivers report a store that fails.
+                    Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
+                }
+            }
+            let pause = LOOK_EVERY.min(service.node.config().backup.verify_interval);
+            let _either = tokio::time::timeout(pause, verifications.changed()).await;
+            Ok(Next::Pause(Duration::ZERO))
+        })
     }
 }

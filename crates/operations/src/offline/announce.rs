@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use archive::objects::ClusterRecovery;
 use control::Layout;
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use peers::identity::files::NodeRecord;
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 use runtime::transport::links::FrameHandler;
 
 use super::files::DataDir;
@@ -17,30 +20,43 @@ use crate::backup::{BackupError, ObjectStores};
 
 const POLL_EVERY: Duration = Duration::from_secs(60);
 
-/// Runs until `stop`, or until the node is expelled. Returns at once on a standalone node.
-pub async fn run(stores: Arc<ObjectStores>, stop: impl Future<Output = ()>) {
+/// Starts the job, which needs no catalog quorum and ends when the node is expelled. A standalone node has none.
+pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     let node = stores.node();
     let dir = DataDir { disk: &node.platform().disk, path: &node.config().node.data_dir };
     let Ok(Some(me)) = dir.identity().read() else { return };
-    let (receipt, mut known) = (dir.receipt().ok().flatten(), node.known());
-    let poll = async {
-        while let Ok(urls) = known.wait_for(|it| !locations(it).is_empty()).await.map(|it| locations(&it)) {
+    let announcer = Announcer { stores: Arc::clone(stores), me, receipt: dir.receipt().ok().flatten() };
+    let spec = JobSpec::on_every_node("cluster recovery announcer").when(|it| !locations(it).is_empty());
+    spec.spawn(node, tasks, &announcer, std::convert::identity);
+}
+
+#[derive(Clone)]
+struct Announcer {
+    stores: Arc<ObjectStores>,
+    me: NodeRecord,
+    receipt: Option<ClusterRecovery>,
+}
+
+impl Job for Announcer {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let node = self.stores.node();
+            let urls = locations(&node.catalog().cached());
             for url in urls {
-                match exchange(&stores, &url, &me, receipt.as_ref()).await {
-                    Ok(true) => return FrameHandler::removed(&**node.gateway()),
-                    Err(error) if receipt.is_some() => {
-                        tracing::warn!(code = codes::RECOVERY_NOT_RECORDED.id, url, %error, "cannot confirm the record of the cluster recovery");
+                match exchange(&self.stores, &url, &self.me, self.receipt.as_ref()).await {
+                    Ok(true) => {
+                        FrameHandler::removed(&**node.gateway());
+                        return Ok(Next::Done);
+                    }
+                    Err(error) if self.receipt.is_some() => {
+                        let code = codes::RECOVERY_NOT_RECORDED.id;
+                        tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
                     }
                     Ok(false) | Err(_) => {}
                 }
             }
-            tokio::time::sleep(POLL_EVERY).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = stop => {}
-        () = poll => {}
+            Ok(Next::Pause(POLL_EVERY))
+        })
     }
 }
 

@@ -4,14 +4,18 @@
 //! cluster version and never accepts a single copy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
 use engine::catalog::HubView;
 use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStage, RecoveryStep, Trigger};
-use futures_util::future::join_all;
+use engine::id::HubId;
+use futures_util::future::{BoxFuture, join_all};
 use node::Node;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::decision::{decision, record};
 use super::{handler, plan, start, volatile};
@@ -27,35 +31,52 @@ fn has_policy(hub: &HubView) -> bool {
     hub.recovery.is_some() || hub.volatile
 }
 
-/// Returns only when the node stops. It sends no request while no hub has a policy.
-pub(super) async fn run(stores: &ObjectStores) {
-    let (node, mut known, mut logged) = (stores.node(), stores.node().known(), BTreeMap::new());
-    while known.wait_for(|it| it.hubs.iter().any(has_policy)).await.is_ok() {
-        tokio::time::sleep(POLL_EVERY).await;
-        let has_work =
-            known.borrow().cluster_settings.recovery_version > 0 || !node.lost_quorums().is_empty();
-        if !has_work || !node.leads_catalog() {
-            continue;
-        }
-        // Not the cached layout: an operator may have just withdrawn the policy.
-        let (Ok(jobs), Ok(mut hubs)) = (node.recoveries().await, node.hubs().await) else { continue };
-        hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
-        let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(stores, hub, &jobs))).collect();
-        for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
-            let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
-            if logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
-                tracing::warn!(
-                    code = codes::RECOVERY_BLOCKED.id,
-                    hub = hub.name,
-                    error,
-                    "automatic recovery is postponed"
-                );
+/// The job sends no request while no hub has a policy.
+pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("recovery policies").when(|it| it.hubs.iter().any(has_policy));
+    spec.spawn(stores.node(), tasks, stores, |stores| Policies { stores, logged: BTreeMap::new() });
+}
+
+struct Policies {
+    stores: Arc<ObjectStores>,
+    /// The last error of each hub, so that it is logged once.
+    logged: BTreeMap<HubId, String>,
+}
+
+impl Job for Policies {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (stores, node) = (&self.stores, self.stores.node());
+            if node.catalog().cached().cluster_settings.recovery_version == 0
+                && node.lost_quorums().is_empty()
+            {
+                return Ok(Next::Pause(POLL_EVERY));
             }
-        }
+            // Not the cached layout: an operator may have just withdrawn the policy.
+            let (jobs, mut hubs) = (node.recoveries().await?, node.hubs().await?);
+            hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
+            let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(stores, hub, &jobs))).collect();
+            for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
+                let error = outcome.err().map(|it| it.to_string()).unwrap_or_default();
+                if self.logged.insert(hub.id, error.clone()).as_ref() != Some(&error) && !error.is_empty() {
+                    tracing::warn!(
+                        code = codes::RECOVERY_BLOCKED.id,
+                        hub = hub.name,
+                        error,
+                        "automatic recovery is postponed"
+                    );
+                }
+            }
+            Ok(Next::Pause(POLL_EVERY))
+        })
     }
 }
 
-async fn apply_policy(stores: &ObjectStores, hub: &HubView, jobs: &[RecoveryJob]) -> Result<(), BackupError> {
+async fn apply_policy(
+    stores: &Arc<ObjectStores>,
+    hub: &HubView,
+    jobs: &[RecoveryJob],
+) -> Result<(), BackupError> {
     let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
@@ -80,7 +101,7 @@ async fn apply_policy(stores: &ObjectStores, hub: &HubView, jobs: &[RecoveryJob]
 }
 
 async fn recover(
-    stores: &ObjectStores,
+    stores: &Arc<ObjectStores>,
     hub: &HubView,
     partitions: Vec<u32>,
     by: &str,

@@ -1,20 +1,21 @@
 //! Recovery of partitions that have permanently lost their quorum, while the catalog has one.
 //!
-//! `plan` forecasts a recovery and records it in the catalog. `runner` executes this node's share of every job, with
-//! `staging` for the tables. `receipt` describes jobs, and `parked` resolves the messages that they leave in doubt.
+//! `plan` forecasts a recovery and records it in the catalog. `runner` executes this node's share of every job, through
+//! `host` and `sealed_logs`. `receipt` describes jobs, and `parked` resolves the messages that they leave in doubt.
 //! `decision` and `relations` deal with data loss. `automatic` applies a hub's `policy` and asks its `handler`.
 //! The job's state machine is `engine::catalog::recovery`.
 
 mod automatic;
 mod decision;
 mod handler;
+mod host;
 mod parked;
 mod plan;
 mod policy;
 mod receipt;
 mod relations;
 mod runner;
-mod staging;
+mod sealed_logs;
 mod volatile;
 
 pub use decision::decide;
@@ -23,4 +24,4 @@ pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, set_policy};
 pub use receipt::receipt;
 pub use relations::broken_relations;
-pub use runner::run;
+pub use runner::spawn;

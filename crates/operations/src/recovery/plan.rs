@@ -4,6 +4,7 @@
 //! lost node or other options all invalidate it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
@@ -17,11 +18,11 @@ use node::access::{audit_event, audited};
 use node::evidence::Collected;
 use node::layout::Layout;
 use node::{HubError, Node};
+use procedures::recovery::archived;
 use runtime::observe::codes;
 
-use super::staging::archived;
 use crate::admin::lookup::find_node;
-use crate::backup::{BackupError, ObjectStores};
+use crate::backup::{BackupError, JobHost, ObjectStores};
 
 /// How long every node has to report its replicas.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(6);
@@ -54,7 +55,11 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
 }
 
 /// Forecasts the recovery of the requested partitions. Fails if `request.plan` is set and names another plan.
-pub async fn plan(stores: &ObjectStores, request: &RecoverRequest, name: &str) -> Result<Plan, BackupError> {
+pub async fn plan(
+    stores: &Arc<ObjectStores>,
+    request: &RecoverRequest,
+    name: &str,
+) -> Result<Plan, BackupError> {
     let node = stores.node();
     // Jobs first: if one founds its lineage in between, the layout shows it.
     let (jobs, layout) = (node.recoveries().await?, node.layout().await?);
@@ -74,7 +79,7 @@ pub async fn plan(stores: &ObjectStores, request: &RecoverRequest, name: &str) -
     let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
     let partitions = situation.check_partitions(&request.partitions)?;
     let mut job = situation.job(node, request, &partitions)?;
-    let ends = archived(stores, hub, &jobs, &partitions).await;
+    let ends = archived(&JobHost::new(stores), hub, &jobs, &partitions).await;
     let unreadable =
         ends.as_ref().err().map(|why| format!("The backup is not used, and may hold later writes: {why}."));
     for partition in partitions {

@@ -13,11 +13,11 @@ use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
-use operations::backup::BackupError;
-use operations::backup::uploader::{Host, Uploader};
 use partition::core::Partition;
 use partition::maintenance::MaintenanceStatus;
 use partition::messages::{Event, Unavailable};
+use procedures::BackupError;
+use procedures::uploader::{Host, Uploader};
 
 use super::tasks::{Run, unless, until};
 use crate::cluster::queue::{MS, Micros, ProcessId, SimEvent};

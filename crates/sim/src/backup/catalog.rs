@@ -4,9 +4,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use engine::catalog::backup::{RestoreJob, RestoreStage, backups};
-use engine::catalog::{self, Command, CreateHub, Effect, Entry, Placed, RaiseEdition, RegisterNode, Reply};
+use engine::catalog::{
+    self, Command, CreateHub, Effect, Entry, HubView, Placed, RaiseEdition, Refusal, RegisterNode, Reply,
+};
 use engine::id::{HubId, LogId};
 use engine::rows::{Needs, WorkingSet};
+use partition::messages::Unavailable;
 
 use super::tasks::{Run, until};
 use crate::checkers::backup::Violation::{FencesRise, RestoreEndsInOneLineage};
@@ -16,6 +19,8 @@ use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
 
 pub(crate) const SOURCE: &str = "source";
+/// The caller in audit events.
+pub(crate) const OPERATOR: &str = "operator";
 /// The ids of the nodes that can stage a restore.
 pub(crate) const FOUNDERS: [u64; 2] = [1, 2];
 
@@ -64,6 +69,10 @@ impl<'a> Catalog<'a> {
         in_memory(&mut self.rows.borrow_mut(), |rows| view(rows))
     }
 
+    pub(crate) fn hubs(&self) -> Vec<HubView> {
+        self.view(|rows| catalog::list(rows, None, usize::MAX))
+    }
+
     /// The newest restore.
     pub(crate) fn job(&self) -> Option<RestoreJob> {
         self.view(backups).restores.pop()
@@ -71,45 +80,51 @@ impl<'a> Catalog<'a> {
 
     pub(crate) fn must_apply(&self, command: Command) -> Result<(), Violation> {
         RestoreEndsInOneLineage
-            .require(self.apply(command)?, || "the catalog refused a valid command".to_owned())
+            .require(self.apply(command)?.is_none(), || "the catalog refused a valid command".to_owned())
     }
 
-    /// Returns whether the sender learns that the command was accepted.
-    pub(crate) async fn send(&self, command: Command) -> Result<bool, Violation> {
+    /// Sometimes the sender times out, and the command arrives later.
+    pub(crate) async fn send(&self, command: Command) -> Result<Reply, Unavailable> {
         let run = self.run;
         run.pause(3 * MS).await;
         if run.random.chance(200) {
             self.late
                 .borrow_mut()
                 .insert((run.now() + run.random.below(80 * MS), run.next_number()), command);
-            return Ok(false);
+            return Err(Unavailable::Unknown);
         }
-        self.apply(command)
+        match self.apply(command) {
+            Ok(refusal) => Ok(refusal.map_or(Reply::Noted, Reply::Refused)),
+            Err(violation) => run.fail(violation).await,
+        }
     }
 
     pub(crate) async fn deliver_late_commands(&self) -> Result<(), Violation> {
         let due =
             || Some(self.late.borrow_mut().first_entry().filter(|it| it.key().0 <= self.run.now())?.remove());
         loop {
-            let is_accepted = self.apply(until(due).await)?;
+            let is_accepted = self.apply(until(due).await)?.is_none();
             self.run.reach_if("late restore step accepted", is_accepted);
             self.run.reach_if("late restore step refused", !is_accepted);
         }
     }
 
-    /// Returns whether the command was accepted.
-    pub(crate) fn apply(&self, command: Command) -> Result<bool, Violation> {
+    /// Returns the refusal, if any.
+    pub(crate) fn apply(&self, command: Command) -> Result<Option<Refusal>, Violation> {
         let id = LogId { term: 1, index: self.run.next_number() + 1 };
         let entry = Entry { at: self.run.time().into(), command: Some(command) };
         let effects = in_memory(&mut self.rows.borrow_mut(), |rows| catalog::try_apply(rows, id, &entry));
-        let refusal = effects.iter().find(|effect| matches!(effect, Effect::Reply(Reply::Refused(_))));
+        let refusal = effects.into_iter().find_map(|effect| match effect {
+            Effect::Reply(Reply::Refused(refusal)) => Some(refusal),
+            _ => None,
+        });
         self.run.trace(format_args!("catalog {:?}: refusal {refusal:?}", entry.command));
         // These checks include that replica ids never repeat.
         let copy =
             all_rows(self.rows.borrow().iter().map(|(key, value)| (key.clone(), value.clone())).collect());
         self.run.world().checkers.catalog.on_applied(id, copy)?;
         self.restore_ends_in_one_lineage()?;
-        Ok(refusal.is_none())
+        Ok(refusal)
     }
 
     /// The target name leads to the new hub exactly when the job is done, and a replaced hub is kept and frozen.

@@ -5,6 +5,7 @@
 
 pub(crate) mod archivers;
 pub(crate) mod catalog;
+mod founders;
 pub(crate) mod readers;
 mod restored;
 mod restores;
@@ -17,6 +18,7 @@ use engine::partition::maintenance::{Barrier, FROZEN_MANUALLY, Operation};
 use platform::fault::{Restart, SimDisk, SimEntropy};
 
 use self::catalog::{Catalog, FOUNDERS, SOURCE, definition};
+use self::founders::Founder;
 use self::tasks::{Run, Task, until};
 use crate::checkers::backup::Violation::RestoreEndsInOneLineage;
 use crate::checkers::reference::{Reference, all_rows};
@@ -78,7 +80,7 @@ fn back_up_and_restore(run: &Run) -> Result<(), Violation> {
         Box::pin(catalog.deliver_late_commands()),
     ];
     for (node, disk) in FOUNDERS.into_iter().zip(&disks) {
-        tasks.push(Box::pin(restores::found(run, &catalog, node, disk)));
+        tasks.push(Box::pin(Founder { run, catalog: &catalog, node, disk }.serve()));
     }
     for node in 0..run.world().nodes.len() {
         for partition in run.partitions() {
@@ -150,20 +152,23 @@ async fn inject_faults(run: &Run) -> Result<(), Violation> {
     Ok(())
 }
 
+pub(crate) fn backup_config(run: &Run) -> BackupConfig {
+    BackupConfig {
+        generation: archivers::GENERATION,
+        url: "sim://".to_owned(),
+        archive: run.archive.id.clone(),
+        keep_days: KEEP_DAYS,
+        link: None,
+    }
+}
+
 pub(crate) async fn enable_backup(run: &Run) {
     let (archive, hub) = (run.archive.id.clone(), definition(SOURCE, run.archive.partitions));
-    let descriptor = Descriptor { archive: archive.clone(), lineage: 1, hub, ..Descriptor::default() };
+    let descriptor = Descriptor { archive, lineage: 1, hub, ..Descriptor::default() };
     while run.archive.bucket.describe(descriptor.clone()).await.is_err() {
         run.pause(20 * MS).await;
     }
-    let config = BackupConfig {
-        generation: archivers::GENERATION,
-        url: "sim://".to_owned(),
-        archive,
-        keep_days: KEEP_DAYS,
-        link: None,
-    };
-    run.maintain_all(Operation::Configure(config)).await;
+    run.maintain_all(Operation::Configure(backup_config(run))).await;
 }
 
 /// Enables backup on the running hub, then requests snapshots and freezes it now and then.

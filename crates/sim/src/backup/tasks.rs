@@ -13,7 +13,8 @@ use engine::partition::effect::Reply;
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
 use partition::maintenance::MaintenanceStatus;
-use partition::messages::{Outcome, Query, QueryResult, Request, Settled, Unavailable};
+use partition::messages::{Outcome, Request, Settled, Unavailable};
+use partition::query::{self, TypedQuery};
 use platform::fault::SimEntropy;
 
 use super::store::SimStore;
@@ -56,6 +57,7 @@ pub(crate) struct Run {
     pub(crate) archive: Archive,
     pub(crate) random: SimEntropy,
     numbers: Cell<u64>,
+    violation: Cell<Option<Violation>>,
 }
 
 impl Run {
@@ -64,7 +66,14 @@ impl Run {
         let bucket = Bucket { store: store.clone(), edition: engine::catalog::EDITION };
         let archive =
             Archive { bucket, id: "source".to_owned(), lineage: 1, partitions: world.setup.partitions };
-        Self { world: RefCell::new(world), store, archive, random, numbers: Cell::new(0) }
+        Self {
+            world: RefCell::new(world),
+            store,
+            archive,
+            random,
+            numbers: Cell::new(0),
+            violation: Cell::new(None),
+        }
     }
 
     /// Runs until `main` ends or an invariant breaks.
@@ -85,10 +94,18 @@ impl Run {
                     tasks.push(task);
                 }
             }
-            if let Poll::Ready(outcome) = main.as_mut().poll(&mut context) {
+            let polled = main.as_mut().poll(&mut context);
+            self.violation.take().map_or(Ok(()), Err)?;
+            if let Poll::Ready(outcome) = polled {
                 return outcome;
             }
         }
+    }
+
+    /// Ends the run from within production code, which cannot return a violation.
+    pub(crate) async fn fail<T>(&self, violation: Violation) -> T {
+        self.violation.set(self.violation.take().or(Some(violation)));
+        std::future::pending().await
     }
 
     fn on_created(&self, path: &str, bytes: &[u8]) -> Result<(), Violation> {
@@ -132,6 +149,11 @@ impl Run {
         self.world().trace.line(format_args!("{now} {line}"));
     }
 
+    pub(crate) async fn sleep(&self, duration: Duration) {
+        let end = self.time().plus(duration);
+        until(|| (self.time() >= end).then_some(())).await;
+    }
+
     /// Sleeps for a random time up to `longest`, and at least one step.
     pub(crate) async fn pause(&self, longest: Micros) {
         let end = self.now() + self.random.below(longest);
@@ -172,14 +194,22 @@ impl Run {
         }
     }
 
-    pub(crate) async fn read(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+    pub(crate) async fn query<Q: TypedQuery>(
+        &self,
+        partition: PartitionId,
+        query: Q,
+    ) -> Result<Q::Output, Unavailable> {
         let (question, committed) =
-            (Box::new(Query::Maintenance), self.world().checkers.committed.highest(partition));
+            (Box::new(query.into()), self.world().checkers.committed.highest(partition));
         let event = |to, asker| SimEvent::Question { to, partition, question, committed, asker };
         match self.call(partition, self.random.below(STEP), event).await {
-            Some(Settled::Answer(Ok(QueryResult::Maintenance(status)))) => Ok(*status),
+            Some(Settled::Answer(Ok(result))) => Q::output(Ok(result)),
             _ => Err(Unavailable::Unknown),
         }
+    }
+
+    pub(crate) async fn read(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
+        Ok(*self.query(partition, query::Maintenance).await?)
     }
 
     /// Retries an operation until every partition has committed it.

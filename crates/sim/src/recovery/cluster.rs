@@ -2,6 +2,7 @@
 
 use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use archive::objects::LogEntry;
 use engine::catalog::recovery::{RecoveryJob, recoveries};
@@ -14,8 +15,9 @@ use engine::serving::Group;
 use platform::fault::Restart;
 
 use super::leases::Leasing;
+use crate::backup::backup_config;
 use crate::backup::catalog::{Catalog, SOURCE, definition, registration};
-use crate::backup::tasks::{Run, until};
+use crate::backup::tasks::Run;
 use crate::cluster::process::{HUB, node_id};
 use crate::cluster::queue::{Micros, ProcessId, SimEvent};
 use crate::violation::Violation;
@@ -129,8 +131,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) async fn sleep(&self, duration: Micros) {
-        let end = self.run.now() + duration;
-        until(|| (self.run.now() >= end).then_some(())).await;
+        self.run.sleep(Duration::from_micros(duration)).await;
     }
 
     pub(super) fn has_faults(&self) -> bool {
@@ -141,8 +142,13 @@ impl<'a> Cluster<'a> {
         self.run.world().setup.witness && node + 1 == NODES
     }
 
+    /// The run configures backup in the partitions only, so the jobs get the configuration here.
     pub(super) fn jobs(&self) -> Vec<RecoveryJob> {
-        self.catalog.view(recoveries)
+        let mut jobs = self.catalog.view(recoveries);
+        if self.is_archived {
+            jobs.iter_mut().for_each(|job| job.backup = backup_config(self.run));
+        }
+        jobs
     }
 
     pub(super) fn placement(&self, (hub, partition): Group) -> PlacementView {

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use archive::stage::StagedTable;
+use archive::stage::recovery::SealedLog;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
 use engine::id::PartitionId;
+use engine::partition::view;
 use engine::recovery::{Condition, Evidence, Loss};
 use platform::fault::{Restart, SimDisk};
 use storage::Tables;
@@ -13,7 +16,7 @@ use super::replicas::seal_files;
 use crate::backup::readers::read_table;
 use crate::checkers::recovery::Violation::{RecoveryEndsInOneLineage, SourcesStayIntact};
 use crate::checkers::recovery::{
-    failed, kept_through, known_commits_are_kept, lineage_is_fresh, receipt_is_honest,
+    failed, kept_through, known_commits_are_kept, lineage_is_fresh, receipt_is_honest, staged_matches_log,
 };
 use crate::checkers::reference::Reference;
 use crate::checkers::results::Results;
@@ -28,6 +31,33 @@ pub(super) fn after_power_cut(cluster: &Cluster<'_>, node: usize) -> SimDisk {
     copy.restart(Restart::PowerCut);
     copy.crash_at_io(u64::MAX);
     copy
+}
+
+/// Checks a table that its founder has just staged, and records the log entries that it must contain.
+pub(super) fn check_staged(cluster: &Cluster<'_>, part: &PartitionRecovery) -> Result<(), Violation> {
+    let (partition, selected) = (PartitionId(part.partition), &part.selected);
+    let files_of = |node| seal_files(&after_power_cut(cluster, index_of(node)), partition);
+    let (files, path) = (files_of(selected.founder), staged_path(partition).with_extension("staged"));
+    let meta =
+        StagedTable::open(&files.disk, &path).and_then(|mut it| it.view(view::meta)).map_err(failed)?;
+    staged_matches_log(
+        &cluster.run.world().checkers.references[part.partition as usize],
+        selected.last,
+        &meta,
+    )?;
+
+    let (applied, own) = if selected.from_archive {
+        (selected.base_through, SealedLog::default())
+    } else {
+        (files.evidence().map_err(failed)?.applied.index, files.log().map_err(failed)?)
+    };
+    let tail =
+        selected.tail_node.map(|node| files_of(node).log()).transpose().map_err(failed)?.unwrap_or_default();
+    let own = (own.first..=selected.base_through).zip(own.entries);
+    let tail = (tail.first..).zip(tail.entries).filter(|(index, _)| *index > selected.base_through);
+    let replayed = own.chain(tail).filter(|(index, _)| (applied + 1..=selected.last.index).contains(index));
+    cluster.state().replayed.insert((part.partition, selected.last), replayed.collect());
+    Ok(())
 }
 
 pub(super) async fn watch(cluster: &Cluster<'_>) -> Result<(), Violation> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{Command, PlacementView};
-use engine::id::{Lineage, NodeId, PartitionId};
+use engine::id::{NodeId, PartitionId};
 use engine::serving::Lineages;
 use engine::serving::lease::{Heard, Lease};
 use engine::serving::seed::Seed;
@@ -130,20 +130,20 @@ fn ask(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
 }
 
 /// One attempt of `Node::fence`. Returns whether the fence is proven.
-pub(super) fn fence(cluster: &Cluster<'_>, job: &RecoveryJob) -> Result<bool, Violation> {
-    let lineages: Lineages =
-        job.partitions.iter().map(|it| ((HUB, PartitionId(it.partition)), Lineage(job.lineage))).collect();
-    if !cluster.placement(CATALOG_GROUP).fences().news_in(&lineages).is_empty() {
-        cluster.catalog.must_apply((&lineages).into())?;
+pub(super) fn fence(
+    cluster: &Cluster<'_>,
+    lineages: &Lineages,
+    lost: &BTreeSet<NodeId>,
+) -> Result<bool, Violation> {
+    if !cluster.placement(CATALOG_GROUP).fences().news_in(lineages).is_empty() {
+        cluster.catalog.must_apply(lineages.into())?;
     }
-    let unsealed = job.lost.iter().filter(|node| !job.sealed.contains(node) && !job.dead.contains(node));
-    let lost: BTreeSet<_> = unsealed.copied().map(NodeId).collect();
     let mut confirmed = cluster.connected();
     confirmed.retain(|node| {
         let seed = &cluster.state().members[index_of(node.0)].leasing.seed;
         lineages.iter().all(|(group, lineage)| seed.is_over(group, lineage, now(cluster)))
     });
-    Ok(cluster.placement(CATALOG_GROUP).unfenced(&lost, &confirmed).is_empty())
+    Ok(cluster.placement(CATALOG_GROUP).unfenced(lost, &confirmed).is_empty())
 }
 
 /// No node with a lease runs an old lineage, and no lost node has a lease under which it would open one.

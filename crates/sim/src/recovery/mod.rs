@@ -5,6 +5,7 @@
 mod cluster;
 mod disaster;
 mod founding;
+mod host;
 mod leases;
 mod operator;
 mod replicas;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use archive::stage::recovery::last_archived;
 use engine::catalog::Command;
 use engine::catalog::recovery::{
     DataLossDecision, PartitionRecovery, RecoveryJob, RecoveryStage, RecoveryStep, Resolution, Selection,
@@ -11,8 +12,9 @@ use engine::recovery::{Evidence, Refusal, Survivors};
 
 use super::cluster::{CATALOG_GROUP, Cluster, Fate, index_of};
 use super::disaster;
-use super::runner::last_archived;
+use crate::backup::catalog::OPERATOR;
 use crate::checkers::recovery::Violation::RecoveryEndsInOneLineage;
+use crate::checkers::recovery::failed;
 use crate::cluster::process::{HUB, node_id};
 use crate::cluster::queue::MS;
 use crate::violation::Violation;
@@ -83,13 +85,18 @@ async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violat
     let fallback = survivors.iter().copied().find(|node| !cluster.is_witness(*node)).map(node_id);
     let mut job = RecoveryJob {
         hub: HUB.0,
+        by: OPERATOR.to_owned(),
         lineage: cluster.jobs().last().map_or(1, |job| job.lineage) + 1,
         lineages: run.partitions().map(|it| cluster.placement((HUB, it)).lineage(Lineage(1)).0).collect(),
         survivors: survivors.into_iter().map(|node| node_id(node).0).collect(),
         ..RecoveryJob::default()
     };
     for (partition, replicas) in outages {
-        let archived = last_archived(cluster, partition).await?;
+        let archived = if cluster.is_archived {
+            last_archived(&run.archive, partition).await.map_err(failed)?
+        } else {
+            None
+        };
         match (Survivors::new(Lineage(1), &replicas, archived).assume_sealed().decide(), fallback) {
             (Ok(decision), Some(fallback)) => {
                 cluster.state().archived.entry(partition).or_insert(archived.map_or(0, |it| it.index));

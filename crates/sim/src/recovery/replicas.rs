@@ -1,5 +1,6 @@
 //! Opens, seals and quarantines the replicas of one process, like `node::cluster::sealing`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,13 +34,13 @@ pub(super) struct Replicas<'a> {
     process: ProcessId,
     pub(super) disk: SimDisk,
     /// The replicas that are sealed and not quarantined yet.
-    sealed: BTreeMap<PartitionId, Evidence>,
+    sealed: RefCell<BTreeMap<PartitionId, Evidence>>,
 }
 
 impl<'a> Replicas<'a> {
     pub(super) fn new(cluster: &'a Cluster<'a>, process: ProcessId) -> Self {
         let disk = cluster.run.world().nodes[process.node].disk.clone();
-        Self { cluster, process, disk, sealed: BTreeMap::new() }
+        Self { cluster, process, disk, sealed: RefCell::default() }
     }
 
     fn with<T>(&self, visit: impl FnOnce(&mut Process) -> T) -> Result<T, Violation> {
@@ -59,7 +60,7 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    pub(super) async fn reconcile(&mut self, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) async fn reconcile(&self, partition: PartitionId) -> Result<(), Violation> {
         let (cluster, node) = (self.cluster, self.process.node);
         let placement = cluster.state().placements[&partition].clone();
         let is_fenced = !cluster.state().members[node]
@@ -68,7 +69,7 @@ impl<'a> Replicas<'a> {
             .count((HUB, partition), placement.lineage(Lineage(1)));
         let (is_open, stored) =
             self.with(|it| (it.residents.contains_key(&partition), it.held(partition)))?;
-        let stored = stored.or_else(|| self.sealed.get(&partition).map(|it| it.replica));
+        let stored = stored.or_else(|| self.sealed.borrow().get(&partition).map(|it| it.replica));
         if placement.founded.is_some() && stored.is_some_and(|it| it % WITNESSES_FROM < placement.first[0]) {
             return if cluster.fate(node) == Fate::Connected {
                 self.quarantine(partition).await
@@ -77,7 +78,7 @@ impl<'a> Replicas<'a> {
             };
         }
         let placed = placement.replicas.iter().find(|it| it.node == node_id(node)).map(|it| it.replica);
-        let due = stored.or(placed).filter(|_| !is_open && !self.sealed.contains_key(&partition));
+        let due = stored.or(placed).filter(|_| !is_open && !self.sealed.borrow().contains_key(&partition));
         let may_be_sealed = due.is_some() && placement.founded.is_none();
         if is_fenced || (may_be_sealed && seal_files(&self.disk, partition).is_sealed().map_err(failed)?) {
             return self.seal(partition).await.map(drop);
@@ -123,8 +124,8 @@ impl<'a> Replicas<'a> {
         Ok(Some(replica))
     }
 
-    pub(super) async fn seal(&mut self, partition: PartitionId) -> Result<Option<Evidence>, Violation> {
-        if let Some(evidence) = self.sealed.get(&partition) {
+    pub(super) async fn seal(&self, partition: PartitionId) -> Result<Option<Evidence>, Violation> {
+        if let Some(evidence) = self.sealed.borrow().get(&partition) {
             return Ok(Some(evidence.clone()));
         }
         let Some(replica) = self.close(partition).await? else { return Ok(None) };
@@ -140,16 +141,16 @@ impl<'a> Replicas<'a> {
         self.cluster.run.reach_if("crash while sealing", sealed.is_err());
         let evidence = sealed.map_err(failed)?;
         self.cluster.state().members[node].sealed.insert(partition, evidence.clone());
-        self.sealed.insert(partition, evidence.clone());
+        self.sealed.borrow_mut().insert(partition, evidence.clone());
         Ok(Some(evidence))
     }
 
-    async fn quarantine(&mut self, partition: PartitionId) -> Result<(), Violation> {
+    async fn quarantine(&self, partition: PartitionId) -> Result<(), Violation> {
         let Some(Evidence { replica, .. }) = self.seal(partition).await? else { return Ok(()) };
         self.risk_crash(8);
         seal_files(&self.disk, partition).quarantine_table().map_err(failed)?;
         self.with(|it| it.forget(&self.disk, (partition, replica)))?.map_err(failed)?;
-        self.sealed.remove(&partition);
+        self.sealed.borrow_mut().remove(&partition);
         Ok(())
     }
 }

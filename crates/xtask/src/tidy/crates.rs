@@ -25,13 +25,14 @@ const TABLE: &[(&str, &[&str])] = &[
     ("partition", &["runtime"]),
     ("peers", &["partition"]),
     ("node", &["peers"]),
-    ("operations", &["node"]),
+    ("procedures", &["node"]),
+    ("operations", &["procedures"]),
     ("ingress", &["node"]),
     ("http-api", &["explorer", "ingress", "operations", "route-macros"]),
     ("server", &["http-api"]),
     ("cli", &["explorer", "operations", "sdk"]),
     ("outlast", &["cli", "server"]),
-    ("sim", &["operations"]),
+    ("sim", &["procedures"]),
     ("xtask", &[]),
 ];
 /// Banned from the engine's transitive dependencies, so that it has no runtime, randomness or I/O.

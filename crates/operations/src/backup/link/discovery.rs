@@ -1,6 +1,7 @@
 //! Finds the links that standbys have created for this cluster's hubs, with one read per backup location.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use archive::link::{LinkStore, State, pending_request};
@@ -8,28 +9,42 @@ use bytes::Bytes;
 use engine::catalog::HubView;
 use engine::catalog::backup::{JoinLink, LinkConfig, LinkRow, LinkStep};
 use engine::id::HubId;
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
+use runtime::tasks::Supervisor;
 
 use super::observed;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::{BackupError, BackupService, is_in_use};
 
 const DISCOVER_EVERY: Duration = Duration::from_secs(3);
 
 /// For each hub without a link, the location's request marker when its records were last read.
 type Checked = BTreeMap<HubId, Option<Bytes>>;
 
-impl BackupService {
-    pub(super) async fn discover_links(&self) {
-        let mut checked = Checked::new();
-        loop {
-            if self.node.leads_catalog()
-                && let Err(why) = Box::pin(self.discover(&mut checked)).await
-            {
-                tracing::debug!(%why, "cannot look for new links");
-            }
-            tokio::time::sleep(DISCOVER_EVERY).await;
-        }
-    }
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("link discovery").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| Discovery { service, checked: Checked::new() });
+}
 
+struct Discovery {
+    service: Arc<BackupService>,
+    checked: Checked,
+}
+
+impl Job for Discovery {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            match Box::pin(self.service.discover(&mut self.checked)).await {
+                // The archivers report a store that fails, and a restored hub has no archive before its thaw.
+                Err(BackupError::Archive(why)) => tracing::debug!(%why, "cannot look for new links"),
+                outcome => outcome?,
+            }
+            Ok(Next::Pause(DISCOVER_EVERY))
+        })
+    }
+}
+
+impl BackupService {
     async fn discover(&self, checked: &mut Checked) -> Result<(), BackupError> {
         let (backups, mut hubs) = (self.node.backups().await?, self.node.hubs().await?);
         hubs.retain(|hub| {

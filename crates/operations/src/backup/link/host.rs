@@ -25,21 +25,6 @@ use crate::backup::{BackupError, BackupService};
 
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
 
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Self {
-        Self::Host(error.record())
-    }
-}
-
-impl From<Failure> for BackupError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Store(error) => error.into(),
-            Failure::Host(text) => Self::recorded(&text).unwrap_or_else(|| refused(text)),
-        }
-    }
-}
-
 pub(super) struct NodeHost<'a> {
     pub(super) service: &'a BackupService,
     pub(super) link: &'a Link,

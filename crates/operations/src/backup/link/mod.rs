@@ -3,6 +3,7 @@
 //! The catalog leader runs one controller per link (`runner`, `host`). Every node checks the ownership of its linked
 //! hubs (`gatekeeper`), and the future voters of a standby keep its tables (`stager`).
 
+mod cleanup;
 mod discovery;
 mod gatekeeper;
 mod host;
@@ -23,6 +24,7 @@ use node::cluster::leases::steps::BY;
 use node::for_each_open_hub;
 use prost::Message;
 use runtime::observe::codes;
+use runtime::tasks::Supervisor;
 
 use super::{BackupError, BackupService};
 
@@ -34,6 +36,12 @@ const CLAIMANT: &str = "link";
 pub(super) struct LinkRuntime {
     address: OnceLock<String>,
     stagers: stager::Stagers,
+}
+
+impl LinkRuntime {
+    pub(super) fn close_tables(&self) {
+        self.stagers.clear();
+    }
 }
 
 /// A link as the catalog has it.
@@ -71,29 +79,20 @@ fn observed(record: &Record) -> ObservedRecord {
     }
 }
 
-impl BackupService {
-    /// Runs the background tasks of links until `stop`. `listens` stands in for an unset `link.address`.
-    pub async fn run_links(self: Arc<Self>, listens: String, stop: impl Future<Output = ()>) {
-        self.links.address.get_or_init(|| self.node.config().link.address.clone().unwrap_or(listens));
-        let service = Arc::clone(&self);
-        for_each_open_hub(&self.node, self.node.tasks(), "link gatekeeper", move |hub| {
-            gatekeeper::run(Arc::clone(&service), hub)
-        });
-        let control = async {
-            self.until_in_use().await;
-            futures_util::future::join(Box::pin(runner::supervise(&self)), Box::pin(self.discover_links()))
-                .await;
-        };
-        tokio::select! {
-            biased;
-            () = stop => {}
-            () = Box::pin(self.serve_stagers()) => {}
-            () = Box::pin(self.serve_queue_checks()) => {}
-            () = Box::pin(control) => {}
-        }
-        self.links.stagers.clear();
-    }
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) {
+    service.links.address.get_or_init(|| service.node.config().link.address.clone().unwrap_or(listens));
+    let shared = Arc::clone(service);
+    for_each_open_hub(&service.node, tasks, "link gatekeeper", move |hub| {
+        gatekeeper::run(Arc::clone(&shared), hub)
+    });
+    tasks.spawn("link stager", service, |service, _| async move { service.serve_stagers().await });
+    tasks.spawn("link queue check", service, |service, _| async move { service.serve_queue_checks().await });
+    discovery::spawn(service, tasks);
+    runner::spawn(service, tasks);
+    cleanup::spawn(service, tasks);
+}
 
+impl BackupService {
     async fn link(&self, hub: &str) -> Result<Link, BackupError> {
         let backups = self.node.backups().await?;
         let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {

@@ -1,6 +1,7 @@
 //! Turns a link's state into metrics, health and feed events. It runs beside the controller, whose steps may hang.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{HubLink, LinkRole, LinkState};
@@ -10,19 +11,40 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::ReportBackup;
+use futures_util::future::BoxFuture;
 use node::Hub;
+use node::jobs::{Job, JobError, Next};
 use runtime::observe::codes;
+use runtime::observe::metrics::{BackupReporter, LinkGauges};
 
 use crate::backup::BackupService;
 
 const MONITOR_EVERY: Duration = Duration::from_secs(1);
 const ANNOUNCE_WAIT: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(service: &BackupService, name: &str) {
-    let metrics = service.node.metrics();
-    let (gauges, mut health, mut announced) = (metrics.links.gauges(name), None, BTreeMap::new());
-    loop {
-        if let Ok(link) = service.link(name).await {
+pub(super) struct Monitor {
+    service: Arc<BackupService>,
+    name: String,
+    gauges: LinkGauges,
+    /// The health finding, while the link has a problem.
+    health: Option<BackupReporter>,
+    /// The events that the feed has confirmed, each with its record number.
+    announced: BTreeMap<Lifecycle, u64>,
+}
+
+impl Monitor {
+    pub(super) fn new((service, name): (Arc<BackupService>, String)) -> Self {
+        let gauges = service.node.metrics().links.gauges(&name);
+        Self { service, name, gauges, health: None, announced: BTreeMap::new() }
+    }
+}
+
+impl Job for Monitor {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let Self { service, name, gauges, health, announced } = self;
+            let (name, metrics) = (name.as_str(), service.node.metrics());
+            let link = service.link(name).await?;
             let status = Box::pin(service.describe_link(&link)).await;
             let problem = status.problem.as_ref();
             gauges.set(status.role == LinkRole::Owner, status.lag_ms, problem.map(|it| it.code.as_str()));
@@ -33,7 +55,7 @@ pub(super) async fn run(service: &BackupService, name: &str) {
                     tracing::warn!(code = code.id, hub = name, cause, "{}", code.title);
                 }
             } else {
-                health = None;
+                *health = None;
             }
             let hub = link.view.as_ref().and_then(|view| service.node.open_hub_of(view.id));
             let mut current = BTreeMap::new();
@@ -45,9 +67,9 @@ pub(super) async fn run(service: &BackupService, name: &str) {
                     current.insert(what, record);
                 }
             }
-            announced = current;
-        }
-        tokio::time::sleep(MONITOR_EVERY).await;
+            *announced = current;
+            Ok(Next::Pause(MONITOR_EVERY))
+        })
     }
 }
 

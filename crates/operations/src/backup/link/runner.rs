@@ -1,6 +1,5 @@
 //! Runs one controller for each link while this node leads the catalog.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,81 +7,107 @@ use archive::link::{Controller, State};
 use engine::catalog::backup::LinkStep;
 use engine::catalog::{NodeState, Placed, PlacementPolicy};
 use engine::id::NodeId;
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
 use node::layout::ReplicasWanted;
-use tokio::task::{AbortHandle, JoinSet};
+use runtime::retry::RetryPolicy;
+use runtime::tasks::{Supervisor, TaskSet};
 
 use super::host::NodeHost;
-use super::{Link, monitor, refused};
-use crate::backup::{BackupError, BackupService, SURVEY_EVERY};
+use super::monitor::Monitor;
+use super::{Link, refused};
+use crate::backup::{BackupError, BackupService, is_in_use};
 
 /// The pause between rounds while ownership is moving, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(500);
 const ASSIGN_EVERY: Duration = Duration::from_secs(10);
-/// A shorter failure, such as an election, is not reported.
-const REPORT_AFTER: Duration = Duration::from_secs(2);
 /// A standby's tables move off a node that has been unresponsive for this many failure timeouts.
 const STAGER_TIMEOUTS: u32 = 3;
 
-pub(super) async fn supervise(service: &Arc<BackupService>) {
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
-    let mut commands = service.node.catalog_commands();
-    loop {
-        let mut wanted = Vec::new();
-        let present = service.standby_copies();
-        if let Ok(backups) = service.node.backups().await {
-            service.remove_obsolete_copies(present, &backups.links);
-            if service.node.leads_catalog() {
-                wanted.extend(backups.links.into_iter().map(|row| row.hub));
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let parent = tasks.clone();
+    let new = move |service| Links { service, running: TaskSet::new(&parent), empty_at: None };
+    JobSpec::on_leader("link list").when(is_in_use).spawn(&service.node, tasks, service, new);
+}
+
+struct Links {
+    service: Arc<BackupService>,
+    running: TaskSet<String>,
+    /// The backup generation at which the catalog had no link. Entering a link raises it.
+    empty_at: Option<u64>,
+}
+
+impl Job for Links {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let node = &self.service.node;
+            let generation = node.catalog().cached().cluster_settings.backup_generation;
+            if self.empty_at == Some(generation) {
+                return Ok(Next::Idle);
             }
-        }
-        running.retain(|hub, task| {
-            if !wanted.contains(hub) {
-                task.abort();
-            }
-            wanted.contains(hub)
-        });
-        for hub in wanted {
-            running.entry(hub.clone()).or_insert_with(|| tasks.spawn(run(Arc::clone(service), hub)));
-        }
-        while tasks.try_join_next().is_some() {}
-        let _either = tokio::time::timeout(SURVEY_EVERY, commands.changed()).await;
+            let links = node.backups().await?.links;
+            self.empty_at = links.is_empty().then_some(generation);
+            self.running.sync(links.into_iter().map(|row| row.hub), |hub, tasks| {
+                let context = (Arc::clone(&self.service), hub.clone());
+                // Clients may be waiting for a switchover, so the delay does not grow.
+                let spec = JobSpec::on_leader(format!("link {hub}")).retry(RetryPolicy::new(PAUSE, PAUSE));
+                spec.spawn(node, tasks, &context, LinkJob::new);
+                JobSpec::on_leader(format!("link {hub} monitor")).spawn(node, tasks, &context, Monitor::new);
+            });
+            Ok(Next::Idle)
+        })
     }
 }
 
-async fn run(service: Arc<BackupService>, hub: String) {
-    futures_util::future::join(Box::pin(control(&service, &hub)), Box::pin(monitor::run(&service, &hub)))
-        .await;
+struct LinkJob {
+    service: Arc<BackupService>,
+    hub: String,
+    controller: Controller,
+    /// Monotonic time at which the standby's nodes were last chosen.
+    assigned: Duration,
+    /// The link, if the last round could read it.
+    link: Option<Link>,
 }
 
-async fn control(service: &BackupService, hub: &str) {
-    let (mut controller, clock) = (Controller::default(), &service.node.platform().clock);
-    let (mut assigned, mut failing_since) = (Duration::ZERO, None);
-    loop {
-        let Ok(mut link) = service.link(hub).await else {
-            tokio::time::sleep(PAUSE).await;
-            continue;
-        };
-        let (now, mut assignment) = (clock.monotonic(), Ok(()));
-        if link.view.is_none() && (link.row.nodes.is_empty() || now >= assigned + ASSIGN_EVERY) {
-            assigned = now;
-            assignment = Box::pin(assign(service, &mut link)).await;
-        }
-        let outcome = assignment.and(Box::pin(round(service, &mut controller, &link)).await);
-        failing_since = outcome.is_err().then(|| failing_since.unwrap_or(now));
-        let problem = outcome.as_ref().err().map(BackupError::record).unwrap_or_default();
-        // Only the code is compared, because a store's message may differ each time.
-        if problem.split(' ').next() != link.row.problem.split(' ').next()
-            && failing_since.is_none_or(|since| clock.monotonic() >= since + REPORT_AFTER)
-        {
-            drop(service.step_link(&link.row, LinkStep::Report(problem)).await);
-        }
-        tokio::time::sleep(if matches!(outcome, Ok(true)) { BUSY_PAUSE } else { PAUSE }).await;
+impl LinkJob {
+    fn new((service, hub): (Arc<BackupService>, String)) -> Self {
+        Self { service, hub, controller: Controller::default(), assigned: Duration::ZERO, link: None }
+    }
+}
+
+impl Job for LinkJob {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            self.link = None;
+            let service = &self.service;
+            let link = self.link.insert(service.link(&self.hub).await?);
+            let (now, mut assignment) = (service.node.platform().clock.monotonic(), Ok(()));
+            if link.view.is_none() && (link.row.nodes.is_empty() || now >= self.assigned + ASSIGN_EVERY) {
+                self.assigned = now;
+                assignment = Box::pin(assign(service, link)).await;
+            }
+            let outcome = assignment.and(Box::pin(advance(service, &mut self.controller, link)).await);
+            let is_busy = outcome.map_err(|error| JobError(error.record()))?;
+            Ok(Next::Pause(if is_busy { BUSY_PAUSE } else { PAUSE }))
+        })
+    }
+
+    fn set_blocked<'a>(&'a mut self, reason: Option<&'a str>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let problem = reason.unwrap_or_default();
+            // Only the code is compared, because a store's message may differ each time.
+            if let Some(Link { row, .. }) = &self.link
+                && problem.split(' ').next() != row.problem.split(' ').next()
+            {
+                drop(self.service.step_link(row, LinkStep::Report(problem.to_owned())).await);
+            }
+        })
     }
 }
 
 /// Returns whether clients are waiting for the next round.
-async fn round(
+async fn advance(
     service: &BackupService,
     controller: &mut Controller,
     link: &Link,

@@ -117,6 +117,10 @@ impl Stagers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
     pub(super) fn clear(&self) {
         self.all().clear();
     }
@@ -185,14 +189,18 @@ impl BackupService {
         let targets = self.founding_paths(call, tables.as_ref().map_or(0, |(_, it)| it.archive.partitions));
         let (meter, now) = (Arc::clone(&stager.status().meter), self.now());
         let work = async move || {
-            let Some((_, standby)) = &mut *tables else { return Report::default() };
+            // After a panic or a cancellation the tables are opened again, as after a crash.
+            let Some((suffix, mut standby)) = tables.take() else { return Report::default() };
             standby.archive.bucket = bucket;
-            if let Task::Promote(cut) = &task {
-                return report(standby.promote(cut, &targets, &meter).await.map(|()| None), None);
-            }
-            let is_final = task == Task::Finish(());
-            let advanced = standby.advance(heartbeat.as_ref(), is_final, now, &meter).await;
-            report(standby.cut(lineage, is_final), advanced.err())
+            let outcome = if let Task::Promote(cut) = &task {
+                report(standby.promote(cut, &targets, &meter).await.map(|()| None), None)
+            } else {
+                let is_final = task == Task::Finish(());
+                let advanced = standby.advance(heartbeat.as_ref(), is_final, now, &meter).await;
+                report(standby.cut(lineage, is_final), advanced.err())
+            };
+            *tables = Some((suffix, standby));
+            outcome
         };
         let report = off_runtime(work).await;
         *stager.status() =

@@ -9,3 +9,4 @@ mod runner;
 pub use cluster::{ClusterPlan, ClusterRequest};
 pub use plan::{RestorePlan, Target};
 pub use review::{HubsRequest, Prepared};
+pub(super) use runner::spawn;

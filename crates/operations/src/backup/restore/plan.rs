@@ -9,7 +9,7 @@ use node::HubError;
 use node::layout::{Layout, ReplicasWanted};
 use runtime::observe::codes;
 
-use crate::backup::{BackupError, BackupService, RestorePoint, publish, require_edition};
+use crate::backup::{BackupError, BackupService, JobHost, RestorePoint, publish, require_edition};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
 const LINEAGE_LEAP: u64 = 16;
@@ -70,7 +70,7 @@ impl BackupService {
         };
         let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
         if let Some(old) = replaced {
-            warnings.extend(Box::pin(self.check_replaceable(old, &layout)).await?);
+            warnings.extend(Box::pin(JobHost::new(&self.stores).check_replaceable(old, &layout)).await?);
         }
         let lineage = next_lineage(name, source, &layout, &backups);
         let inherited = replaced.map(|old| &old.backup).filter(|config| config.generation > 0);

@@ -4,17 +4,21 @@
 //! without has its lineage ended, which cannot be undone and therefore waits until the new tables are staged.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::HubView;
 use engine::catalog::backup::RestoreJob;
-use engine::id::{NodeId, PartitionId};
+use engine::catalog::{HubView, Lease};
+use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::recovery::Survivors;
 use futures_util::future::join_all;
 use node::layout::Layout;
+use partition::messages::Unavailable;
+use platform::Disk;
+use procedures::restore::RestoreHost;
 
-use crate::backup::{BackupError, BackupService, manage};
+use crate::backup::{BackupError, JobHost, manage};
 
 /// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
@@ -28,7 +32,7 @@ struct Outage {
     lost: BTreeSet<NodeId>,
 }
 
-impl BackupService {
+impl JobHost {
     async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, BackupError> {
         let statuses = (0..).map(PartitionId).zip(manage::status(&self.node, &view.name).await?.partitions);
         let mut groups = Vec::from_iter(statuses.filter(|(_, it)| it.is_none()).map(|(it, _)| (view.id, it)));
@@ -83,9 +87,18 @@ impl BackupService {
         join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))?;
         Ok((view, outage))
     }
+}
 
-    /// Freezes the partitions that have a quorum. Returns whether those are all.
-    pub(super) async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError> {
+impl RestoreHost for JobHost {
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.node.platform().disk)
+    }
+
+    async fn lease(&self, hub: HubId) -> Result<Option<Lease>, Unavailable> {
+        Ok(self.node.leases().await?.into_iter().find(|lease| lease.hub == hub.0))
+    }
+
+    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if view.backup.is_enabled() && outage.partitions.is_empty() {
             let (_, hub) = self.node.current_hub(&view.name).await?;
@@ -100,8 +113,7 @@ impl BackupService {
         Ok(outage.partitions.is_empty())
     }
 
-    /// Freezes the partitions that have regained a quorum since, and fences the rest.
-    pub(super) async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if outage.partitions.is_empty() || !self.node.is_one_of_several() {
             return Ok(());
@@ -115,8 +127,7 @@ impl BackupService {
         fenced.map_err(|why| BackupError::Refused(why.to_string()))
     }
 
-    /// Clears the freeze of an aborted restore. `hub thaw` clears it in a partition that has no quorum now.
-    pub(super) async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
         self.maintain_available(job, &Operation::Thaw(job.freeze_reason())).await.map(drop)
     }
 }

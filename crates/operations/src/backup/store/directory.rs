@@ -25,6 +25,7 @@ use rustix::io::Errno;
 
 use super::Client;
 use super::limiter::RequestLimiter;
+use crate::backup::blocking::resume_panic;
 
 /// A store has one of these folders. In 0.1.0 it has only the second until a hub is backed up.
 const MARKERS: [&str; 2] = ["archives", "probes"];
@@ -63,9 +64,8 @@ impl Directory {
         let (path, escaped) = (Arc::clone(&self.path), object_store::path::Path::from(object));
         let request = async {
             let outcome = tokio::task::spawn_blocking(move || work(&path, escaped.as_ref())).await;
-            outcome
-                .map_err(io::Error::other)
-                .flatten()
+            resume_panic(outcome)
+                .unwrap_or_else(|| Err(io::Error::other("the node is stopping")))
                 .map_err(|error| classify(&self.path.join(object), &error))
         };
         self.limiter.run(request).await

@@ -17,6 +17,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 use platform::{Disk, Mode};
+use procedures::uploader::MOUNT_ADVICE;
 use runtime::config;
 
 use self::adapter::Adapter;
@@ -29,11 +30,6 @@ use super::BackupError;
 const CREDENTIALS_BYTES_MAX: usize = 64 << 10;
 const CLIENTS_MAX: usize = 64;
 const PREFIXES: [&str; 3] = ["aws_", "azure_", "google_"];
-
-/// The next steps when a location lacks what this cluster has written there.
-pub(super) const MOUNT_ADVICE: &str = "check that every node reaches the same store, which for a directory means a \
-    shared mount. If the store is lost, run `outlast backup disable` for all hubs that use it, and then \
-    `outlast backup enable`";
 
 /// A store, with the operations on its whole location.
 #[async_trait::async_trait]

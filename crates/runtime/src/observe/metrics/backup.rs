@@ -1,7 +1,7 @@
 //! Backup metrics, and the conditions behind them for health checks. Each node reports the partitions that it leads.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use engine::time::Timestamp;
@@ -20,20 +20,20 @@ struct BackupCondition {
     problem: Option<(&'static Code, String)>,
 }
 
-/// Gauges and counters by hub.
-#[derive(Debug, Default)]
+/// Gauges and counters by hub. Clones share them.
+#[derive(Debug, Clone, Default)]
 pub struct BackupMetrics {
     pub(super) rpo: Gauges,
     pub(super) problems: Gauges,
     pub(super) uploaded: Counters,
     pub(super) gaps: Counters,
-    conditions: Mutex<BTreeMap<u64, BackupCondition>>,
+    conditions: Arc<Mutex<BTreeMap<u64, BackupCondition>>>,
 }
 
 /// A task's entry in [`BackupMetrics`], removed on drop.
 #[derive(Debug)]
-pub struct BackupReporter<'a> {
-    metrics: &'a BackupMetrics,
+pub struct BackupReporter {
+    metrics: BackupMetrics,
     id: u64,
 }
 
@@ -43,11 +43,11 @@ impl BackupMetrics {
     }
 
     /// Registers a task.
-    pub fn reporter(&self, hub: &str) -> BackupReporter<'_> {
+    pub fn reporter(&self, hub: &str) -> BackupReporter {
         let mut conditions = self.conditions();
         let id = conditions.last_key_value().map_or(0, |(id, _)| id + 1);
         conditions.insert(id, BackupCondition { hub: hub.to_owned(), ..BackupCondition::default() });
-        BackupReporter { metrics: self, id }
+        BackupReporter { metrics: self.clone(), id }
     }
 
     /// Counts uploaded log bytes and new gaps.
@@ -94,7 +94,7 @@ impl BackupMetrics {
     }
 }
 
-impl BackupReporter<'_> {
+impl BackupReporter {
     /// Replaces the task's condition. Returns whether the problem's code has changed.
     pub fn report(&self, exposed_since: Option<Timestamp>, problem: Option<(&'static Code, String)>) -> bool {
         let mut conditions = self.metrics.conditions();
@@ -105,7 +105,7 @@ impl BackupReporter<'_> {
     }
 }
 
-impl Drop for BackupReporter<'_> {
+impl Drop for BackupReporter {
     fn drop(&mut self) {
         self.metrics.conditions().remove(&self.id);
     }

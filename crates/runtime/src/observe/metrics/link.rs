@@ -2,8 +2,8 @@
 
 use super::{Counters, Gauges, Labels};
 
-/// Gauges and counters by hub.
-#[derive(Debug, Default)]
+/// Gauges and counters by hub. Clones share them.
+#[derive(Debug, Clone, Default)]
 pub struct LinkMetrics {
     pub(super) owner: Gauges,
     pub(super) lag: Gauges,
@@ -13,8 +13,8 @@ pub struct LinkMetrics {
 
 /// The gauges of one link, removed on drop.
 #[derive(Debug)]
-pub struct LinkGauges<'a> {
-    metrics: &'a LinkMetrics,
+pub struct LinkGauges {
+    metrics: LinkMetrics,
     labels: Labels,
 }
 
@@ -24,11 +24,11 @@ fn transfer_labels(hub: &str, kind: &str) -> Labels {
 
 impl LinkMetrics {
     /// Registers a link. Its counters start at 0, so that the first transfer shows as an increase.
-    pub fn gauges(&self, hub: &str) -> LinkGauges<'_> {
+    pub fn gauges(&self, hub: &str) -> LinkGauges {
         for kind in ["switchover", "failover"] {
             self.transfers.get_or_create(&transfer_labels(hub, kind)).inc_by(0);
         }
-        LinkGauges { metrics: self, labels: vec![("hub", hub.to_owned())] }
+        LinkGauges { metrics: self.clone(), labels: vec![("hub", hub.to_owned())] }
     }
 
     /// Counts a `switchover` or `failover` to this cluster.
@@ -37,7 +37,7 @@ impl LinkMetrics {
     }
 }
 
-impl LinkGauges<'_> {
+impl LinkGauges {
     /// Without a lag, which means without a standby copy, that series is absent.
     pub fn set(&self, is_owner: bool, lag_ms: Option<u64>, problem: Option<&str>) {
         let Self { metrics, labels } = self;
@@ -51,7 +51,7 @@ impl LinkGauges<'_> {
     }
 }
 
-impl Drop for LinkGauges<'_> {
+impl Drop for LinkGauges {
     fn drop(&mut self) {
         for gauges in [&self.metrics.owner, &self.metrics.lag, &self.metrics.degraded] {
             gauges.remove(&self.labels);

@@ -18,14 +18,18 @@ use partition::maintenance::MaintenanceStatus;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
-use super::BackupError;
-use super::store::MOUNT_ADVICE;
+use crate::BackupError;
 
 /// Upload intervals between two heartbeats: a minute by default.
 const HEARTBEAT_INTERVALS: u32 = 12;
 
+/// The next steps when a location lacks what this cluster has written there.
+pub const MOUNT_ADVICE: &str = "check that every node reaches the same store, which for a directory means a \
+    shared mount. If the store is lost, run `outlast backup disable` for all hubs that use it, and then \
+    `outlast backup enable`";
+
 /// The error for a store that lacks the archive to which a hub uploads.
-pub(super) fn archive_not_found(BackupConfig { url, archive, .. }: &BackupConfig) -> Error {
+pub fn archive_not_found(BackupConfig { url, archive, .. }: &BackupConfig) -> Error {
     Error::Unavailable(format!("this node does not find archives/{archive} under {url}; {MOUNT_ADVICE}"))
 }
 

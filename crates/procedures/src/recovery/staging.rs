@@ -7,44 +7,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use archive::Error;
 use archive::stage::recovery::{self, SealedLog};
 use archive::stage::{Meter, Source, StagedTable};
+use archive::{Archive, Error};
 use engine::catalog::HubView;
 use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
 use engine::id::{HubId, Lineage, LogId, NodeId, PartitionId};
+use engine::serving::Group;
 use futures_util::future::try_join_all;
-use node::Node;
-use peers::node_calls::{NodeCall, Service};
-use prost::Message;
+use node::cluster::seal_files::SealFiles;
 use storage::tables::snapshot;
-use tokio::time::timeout;
 
-use super::runner::blocked;
-use crate::backup::{BackupError, ObjectStores, off_runtime};
+use super::{RecoveryHost, blocked};
+use crate::host::{staged_files, unless};
+use crate::{BackupError, Host};
 
-const READ_LOG: NodeCall<LogRequest, SealedLog> = NodeCall::protobuf(Service::SealedLog);
-/// With one entry of the largest size after it, a page still fits in a frame.
-const LOG_PAGE_BYTES: usize = 4 << 20;
-const LOG_PAGE_WAIT: Duration = Duration::from_secs(120);
 /// After this long the store counts as unavailable, so that its outage does not prevent a recovery.
 const ARCHIVE_WAIT: Duration = Duration::from_secs(20);
 
-#[derive(Clone, Copy, PartialEq, Message)]
-struct LogRequest {
-    #[prost(uint32, tag = "1")]
-    hub: u32,
-    #[prost(uint32, tag = "2")]
-    partition: u32,
-    #[prost(uint64, tag = "3")]
-    lineage: u64,
-    #[prost(uint64, tag = "4")]
-    first: u64,
-}
-
 /// The last restorable entry of each partition whose current lineage is in the hub's archive.
-pub(super) async fn archived(
-    stores: &ObjectStores,
+pub async fn archived(
+    host: &impl Host,
     hub: &HubView,
     jobs: &[RecoveryJob],
     partitions: &BTreeSet<u32>,
@@ -52,7 +35,7 @@ pub(super) async fn archived(
     if !hub.backup.is_enabled() {
         return Ok(BTreeMap::new());
     }
-    let (archive, mut reads) = (&stores.archive_of(hub)?, Vec::new());
+    let (archive, mut reads) = (&Archive::of(hub, host.bucket(&hub.backup.url)?), Vec::new());
     for &partition in partitions {
         let mut closed_by = jobs.iter().filter(|job| job.has_founded() && job.backup.archive == archive.id);
         if !closed_by.any(|job| job.partition(partition).is_some()) {
@@ -61,68 +44,61 @@ pub(super) async fn archived(
             });
         }
     }
-    let ends = timeout(ARCHIVE_WAIT, try_join_all(reads)).await;
-    let ends = ends.map_err(|_| Error::Unavailable(format!("no response within {ARCHIVE_WAIT:?}")))??;
+    let ends = unless(host.sleep(ARCHIVE_WAIT), try_join_all(reads)).await;
+    let ends = ends.ok_or_else(|| Error::Unavailable(format!("no response within {ARCHIVE_WAIT:?}")))??;
     Ok(ends.into_iter().flatten().collect())
-}
-
-/// Serves pages of this node's sealed logs. An empty page means that the entries cannot be read. Never returns.
-pub(super) async fn serve_logs(node: &Node) {
-    let handle = |LogRequest { hub, partition, lineage, first }| async move {
-        let files = node.seal_files((HubId(hub), PartitionId(partition)), Lineage(lineage));
-        let log = off_runtime(async move || files.log()).await;
-        log.unwrap_or_default().page(first, LOG_PAGE_BYTES)
-    };
-    READ_LOG.serve(node.gateway(), handle).await;
 }
 
 /// Downloads the entries that another replica, such as a witness, adds to the selected rows.
 async fn fetch_tail(
-    node: &Node,
+    host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
 ) -> Result<SealedLog, BackupError> {
     let PartitionRecovery { partition, selected, .. } = part;
     let mut tail = SealedLog { first: selected.base_through + 1, entries: Vec::new() };
-    let mut request = LogRequest {
-        hub: job.hub,
-        partition: *partition,
-        lineage: job.old_lineage(*partition).0,
-        first: tail.first,
-    };
-    while let Some(from) = selected.tail_node.filter(|_| request.first <= selected.last.index) {
-        let page = READ_LOG.call(node.gateway(), NodeId(from), &request, LOG_PAGE_WAIT).await;
+    let (lineage, mut next) = (job.old_lineage(*partition), tail.first);
+    while let Some(from) = selected.tail_node.filter(|_| next <= selected.last.index) {
+        let page = host.sealed_log(NodeId(from), group(job, part), lineage, next).await;
         let page = page.filter(|page| !page.entries.is_empty()).ok_or_else(|| {
             blocked(format!("node {from} did not send its sealed log of partition {partition}"))
         })?;
-        request.first += page.entries.len() as u64;
+        next += page.entries.len() as u64;
         tail.entries.extend(page.entries);
     }
     Ok(tail)
 }
 
+fn group(job: &RecoveryJob, part: &PartitionRecovery) -> Group {
+    (HubId(job.hub), PartitionId(part.partition))
+}
+
+fn seal_files(host: &impl RecoveryHost, job: &RecoveryJob, part: &PartitionRecovery) -> SealFiles {
+    host.seal_files(group(job, part), job.old_lineage(part.partition))
+}
+
 /// The table while it is built, and once it is ready to found the lineage.
-fn paths(node: &Node, job: &RecoveryJob, part: &PartitionRecovery) -> (PathBuf, PathBuf) {
-    let ready = node.staged_path(HubId(job.hub), PartitionId(part.partition), Lineage(job.lineage));
+fn paths(host: &impl RecoveryHost, job: &RecoveryJob, part: &PartitionRecovery) -> (PathBuf, PathBuf) {
+    let ready = host.staged_path(group(job, part), Lineage(job.lineage));
     (ready.with_extension("staged"), ready)
 }
 
 /// Builds a partition's table from its selected sources, replacing any earlier attempt.
 pub(super) async fn stage(
-    stores: &ObjectStores,
+    host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
 ) -> Result<CursorReport, BackupError> {
-    let (node, partition) = (stores.node(), part.partition);
-    let (tail, (path, _), part) = (fetch_tail(node, job, part).await?, paths(node, job, part), part.clone());
-    let files = node.seal_files((HubId(job.hub), PartitionId(partition)), job.old_lineage(partition));
+    let (group, partition) = (group(job, part), part.partition);
+    let (tail, (path, _), part) = (fetch_tail(host, job, part).await?, paths(host, job, part), part.clone());
+    let files = seal_files(host, job, &part);
     if part.selected.is_empty() {
         let work = async move || {
             snapshot::remove(&*files.disk, &path).map_err(blocked)?;
             drop(StagedTable::open(&files.disk, &path)?);
-            Ok::<_, BackupError>(CursorReport { partition, ..CursorReport::default() })
+            Ok(CursorReport { partition, ..CursorReport::default() })
         };
-        return off_runtime(work).await;
+        return host.write_staged(group, None, work).await;
     }
     if !part.selected.from_archive {
         let work = async move || {
@@ -135,9 +111,9 @@ pub(super) async fn stage(
             let (mut table, own) = (StagedTable::open(&files.disk, &path)?, files.log().map_err(blocked)?);
             Ok(recovery::replay_tail(&mut table, &part, (&own, &tail))?)
         };
-        return off_runtime(work).await;
+        return host.write_staged(group, None, work).await;
     }
-    let (archive, _) = stores.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
+    let (archive, _) = host.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
     let source = archive.clone();
     let work = async move || {
         let (index, meter) = (part.selected.base_through, Meter::default());
@@ -149,44 +125,40 @@ pub(super) async fn stage(
             Source::open(&source, partition, point, &meter).await?.stage(&files.disk, &path).await?;
         Ok(recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail))?)
     };
-    stores.staging(&archive, work).await
+    host.write_staged(group, Some(archive), work).await
 }
 
 /// Starts the new lineage in the staged table. If a crash has left that in another state, it is staged again.
 pub(super) async fn adopt(
-    stores: &ObjectStores,
+    host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
 ) -> Result<AdoptedTable, BackupError> {
     let attempt = || {
-        let (disk, (staged, ready)) =
-            (stores.node().disk_of(HubId(job.hub)), paths(stores.node(), job, part));
+        let (disk, (staged, ready)) = (seal_files(host, job, part).disk, paths(host, job, part));
         let (job, part) = (job.clone(), part.clone());
-        off_runtime(async move || {
+        host.write_staged(group(&job, &part), None, async move || {
             let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part)?;
-            snapshot::install(&*disk, &staged, &ready)?;
-            Ok::<_, Error>(adopted)
+            snapshot::install(&*disk, &staged, &ready).map_err(Error::from)?;
+            Ok(adopted)
         })
     };
     if let Ok(adopted) = attempt().await {
         return Ok(adopted);
     }
-    stage(stores, job, part).await?;
-    Ok(attempt().await?)
+    stage(host, job, part).await?;
+    attempt().await
 }
 
-/// Deletes the staged files that no placement can name. The job must have founded its lineage or ended.
-pub(super) fn clean_up(node: &Node, job: &RecoveryJob) {
-    let disk = node.disk_of(HubId(job.hub));
-    let present = disk.list(&node.staging_dir()).unwrap_or_default();
+/// Deletes the staged files that no placement can name. The job must have ended.
+pub(super) fn clean_up(host: &impl RecoveryHost, job: &RecoveryJob) {
     for part in &job.partitions {
-        let (_, ready) = paths(node, job, part);
-        let is_founder = job.has_founded() && part.selected.founder == node.gateway().me().0;
-        for path in
-            present.iter().filter(|it| it.file_stem() == ready.file_stem() && !(is_founder && **it == ready))
-        {
+        let disk = seal_files(host, job, part).disk;
+        let ready = [paths(host, job, part).1];
+        let is_founder = job.has_founded() && part.selected.founder == host.id().0;
+        for file in staged_files(&*disk, &ready).iter().filter(|it| !(is_founder && ready.contains(it))) {
             // The next start retries.
-            drop(disk.remove(path));
+            drop(disk.remove(file));
         }
     }
 }

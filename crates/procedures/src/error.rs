@@ -1,5 +1,6 @@
 //! Failures of backup and restore operations, with their error codes.
 
+use archive::link::Failure;
 use node::HubError;
 use partition::messages::Unavailable;
 use runtime::observe::codes::{self, Code};
@@ -42,6 +43,23 @@ impl From<HubError> for BackupError {
 impl From<Unavailable> for BackupError {
     fn from(error: Unavailable) -> Self {
         HubError::from(error).into()
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        Self::Host(error.record())
+    }
+}
+
+impl From<Failure> for BackupError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Store(error) => error.into(),
+            Failure::Host(text) => {
+                Self::recorded(&text).unwrap_or(Self::Recorded(&codes::LINK_REFUSED, text))
+            }
+        }
     }
 }
 

@@ -1,0 +1,64 @@
+//! Runs blocking work outside the async runtime, and passes its panics on to the supervised task that waits for it.
+
+use tokio::sync::oneshot;
+use tokio::task::JoinError;
+
+/// Runs a future that blocks on the disk on a thread of its own. Dropping the result cancels it at its next await.
+pub(crate) async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T + Send + 'static) -> T {
+    let (_waiting, cancelled) = oneshot::channel::<()>();
+    let runtime = tokio::runtime::Handle::current();
+    let thread = tokio::task::spawn_blocking(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _closed = cancelled => None,
+                outcome = work() => Some(outcome),
+            }
+        })
+    });
+    let outcome = resume_panic(thread.await).flatten();
+    match outcome {
+        Some(outcome) => outcome,
+        // The runtime is shutting down, and is about to drop the caller too.
+        None => std::future::pending().await,
+    }
+}
+
+/// A task's output, or `None` if it was cancelled. If it has panicked, so does the caller.
+pub(super) fn resume_panic<T>(joined: Result<T, JoinError>) -> Option<T> {
+    match joined.map_err(JoinError::try_into_panic) {
+        Ok(output) => Some(output),
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        Err(Err(_cancelled)) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_reaches_the_caller_and_frees_its_slot() {
+        static SLOTS: Semaphore = Semaphore::const_new(1);
+        let caller = tokio::spawn(async {
+            let _slot = SLOTS.acquire().await;
+            off_runtime::<()>(async || panic!("staging failed")).await;
+        });
+        assert_eq!(caller.await.unwrap_err().into_panic().downcast_ref(), Some(&"staging failed"));
+        assert_eq!(SLOTS.available_permits(), 1);
+    }
+
+    #[tokio::test]
+    async fn dropping_the_caller_cancels_the_work() {
+        let (running, mut events) = tokio::sync::mpsc::channel(1);
+        let caller = tokio::spawn(off_runtime(async move || {
+            running.send(()).await.unwrap();
+            std::future::pending::<()>().await;
+        }));
+        assert_eq!(events.recv().await, Some(()));
+        caller.abort();
+        assert_eq!(events.recv().await, None);
+    }
+}

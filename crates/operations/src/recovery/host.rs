@@ -1,0 +1,87 @@
+//! Gives the recovery procedure access to this node's replicas and to the hub's partitions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::stage::recovery::SealedLog;
+use engine::catalog::HubView;
+use engine::id::{HubId, Lineage, NodeId};
+use engine::partition::maintenance::{Cursors, Operation};
+use engine::recovery::Evidence;
+use engine::serving::{Group, Lineages};
+use node::Hub;
+use node::cluster::seal_files::SealFiles;
+use partition::messages::Unavailable;
+use procedures::recovery::RecoveryHost;
+
+use super::sealed_logs;
+use crate::backup::{BackupError, JobHost, awaits_takeover};
+
+/// A store outage must not block the thaw. The backup coordinator uploads the descriptor later.
+const DESCRIPTOR_WAIT: Duration = Duration::from_secs(3);
+
+impl JobHost {
+    /// Soft-deleted hubs are recovered too.
+    fn hub(&self, id: HubId) -> Result<Arc<Hub>, Unavailable> {
+        self.node.hub_here(id).ok_or(Unavailable::NotLeading)
+    }
+}
+
+impl RecoveryHost for JobHost {
+    fn leads_catalog(&self) -> bool {
+        self.node.leads_catalog()
+    }
+
+    async fn seal(&self, group: Group, next: Lineage) -> Result<Option<Evidence>, String> {
+        self.node.seal_replica(group, next).await.map_err(|why| why.to_string())
+    }
+
+    fn seal_files(&self, group: Group, lineage: Lineage) -> SealFiles {
+        self.node.seal_files(group, lineage)
+    }
+
+    async fn sealed_log(
+        &self,
+        from: NodeId,
+        group: Group,
+        lineage: Lineage,
+        first: u64,
+    ) -> Option<SealedLog> {
+        sealed_logs::fetch(&self.node, from, group, lineage, first).await
+    }
+
+    async fn fence(
+        &self,
+        next: &Lineages,
+        lost: &BTreeSet<NodeId>,
+        dead: &BTreeSet<NodeId>,
+    ) -> Result<(), String> {
+        self.node.fence(next, lost, dead).await.map_err(|why| why.to_string())
+    }
+
+    async fn propose(&self, (hub, partition): Group, operation: Operation) -> Result<(), Unavailable> {
+        self.hub(hub)?.ask_partition(partition, operation.into()).await.map(drop)
+    }
+
+    async fn cursors(&self, (hub, partition): Group) -> Result<Vec<Cursors>, Unavailable> {
+        self.hub(hub)?.cursors(partition).await
+    }
+
+    async fn freezes(&self, (hub, partition): Group) -> Result<Vec<String>, Unavailable> {
+        Ok(self.hub(hub)?.maintenance(partition).await?.state.freezes)
+    }
+
+    async fn voters(&self, group: Group) -> Result<usize, Unavailable> {
+        Ok(self.node.members_following(group).await?.0.voters.len())
+    }
+
+    async fn resume_backup(&self, view: &HubView) -> Result<(), BackupError> {
+        let hub = self.hub(view.id)?;
+        if view.backup.is_enabled() && !awaits_takeover(view, &hub).await? {
+            drop(tokio::time::timeout(DESCRIPTOR_WAIT, Box::pin(self.stores.describe(view))).await);
+            hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,16 @@
+//! The steps of backup uploads, restores and recoveries.
+//!
+//! The crate uses no async runtime. All I/O and timers go through host traits, which both `operations` and the
+//! simulator implement, so the simulator tests the code that a node runs.
+
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod error;
+mod host;
+pub mod recovery;
+pub mod restore;
+pub mod uploader;
+
+pub use error::BackupError;
+pub use host::{Host, Progress};
