@@ -15,6 +15,7 @@ use engine::partition::view::{
     self, EntitiesFilter, EntitiesKind, EntityView, InstanceView, InstancesFilter,
 };
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt, future, stream};
 use node::Hub;
 use partition::query;
@@ -354,56 +355,58 @@ impl BackupService {
     /// Counts the differences and names up to `samples` instances and entities.
     ///
     /// The selected cut is staged one partition at a time. A second cut needs disk space for its whole hub.
-    pub async fn diff(
-        &self,
-        selector: &Selector,
+    pub fn diff<'a>(
+        &'a self,
+        selector: &'a Selector,
         against: Against,
         samples: usize,
         meter: Arc<Meter>,
-    ) -> Result<BackupDiff, BackupError> {
-        let (point, scratch) = (Box::pin(self.restore_point(selector)).await?, self.scratch());
-        let (other, against_hub, second) = match against {
-            Against::Live(name) => (Other::Live(self.node.current_hub(&name).await?.1), name, None),
-            Against::Cut(selector) => {
-                let second = Box::pin(self.restore_point(&selector)).await?;
-                (
-                    Other::Staged(second.cut.points.iter().map(|_| self.scratch()).collect()),
-                    selector.hub,
-                    Some(second),
-                )
-            }
-        };
-        let archive = point.archive.clone();
-        let work = async move || {
-            let sources = open_sources(&point, &meter).await?;
-            if let (Some(second), Other::Staged(files)) = (&second, &other) {
-                let paths = Vec::from_iter(files.iter().map(|file| file.path.clone()));
-                stage_hub(
-                    (&second.archive, &second.cut.points),
-                    (&scratch.disk, &paths),
-                    &meter,
-                    async |_, _| Ok(()),
-                )
-                .await?;
-            }
-            let mut comparison = Comparison::new(other, samples);
-            for (partition, source) in sources {
-                let mut table = source.stage(&scratch.disk, &scratch.path).await?;
-                comparison.add(&mut table, partition, point.archive.partitions).await?;
-            }
-            let collections = comparison.collections();
-            let Comparison { instances, entities, .. } = comparison;
-            let against_at = second.map(|it| show_time(it.cut.at));
-            Ok(BackupDiff {
-                point: report::point(&point),
-                against_hub,
-                against_at,
-                instances,
-                entities,
-                collections,
-            })
-        };
-        self.stores.staging(&archive, work).await
+    ) -> BoxFuture<'a, Result<BackupDiff, BackupError>> {
+        Box::pin(async move {
+            let (point, scratch) = (Box::pin(self.restore_point(selector)).await?, self.scratch());
+            let (other, against_hub, second) = match against {
+                Against::Live(name) => (Other::Live(self.node.current_hub(&name).await?.1), name, None),
+                Against::Cut(selector) => {
+                    let second = Box::pin(self.restore_point(&selector)).await?;
+                    (
+                        Other::Staged(second.cut.points.iter().map(|_| self.scratch()).collect()),
+                        selector.hub,
+                        Some(second),
+                    )
+                }
+            };
+            let archive = point.archive.clone();
+            let work = async move || {
+                let sources = open_sources(&point, &meter).await?;
+                if let (Some(second), Other::Staged(files)) = (&second, &other) {
+                    let paths = Vec::from_iter(files.iter().map(|file| file.path.clone()));
+                    stage_hub(
+                        (&second.archive, &second.cut.points),
+                        (&scratch.disk, &paths),
+                        &meter,
+                        async |_, _| Ok(()),
+                    )
+                    .await?;
+                }
+                let mut comparison = Comparison::new(other, samples);
+                for (partition, source) in sources {
+                    let mut table = source.stage(&scratch.disk, &scratch.path).await?;
+                    comparison.add(&mut table, partition, point.archive.partitions).await?;
+                }
+                let collections = comparison.collections();
+                let Comparison { instances, entities, .. } = comparison;
+                let against_at = second.map(|it| show_time(it.cut.at));
+                Ok(BackupDiff {
+                    point: report::point(&point),
+                    against_hub,
+                    against_at,
+                    instances,
+                    entities,
+                    collections,
+                })
+            };
+            self.stores.staging(&archive, work).await
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreJob};
 use engine::catalog::recovery::RecoveryJob;
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
+use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::layout::VotersOf;
 
@@ -32,83 +33,91 @@ pub struct Thaw {
 
 impl BackupService {
     /// Stops all writes and work of a hub until it is thawed.
-    pub async fn freeze(&self, name: &str, by: &str) -> Result<(), BackupError> {
-        require_edition(&self.node).await?;
-        let (_, hub) = self.node.current_hub(name).await?;
-        self.node.record_audit_event(by, audit_event("freeze-hub", name, "")).await?;
-        Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
+    pub fn freeze<'a>(&'a self, name: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let (_, hub) = self.node.current_hub(name).await?;
+            self.node.record_audit_event(by, audit_event("freeze-hub", name, "")).await?;
+            Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
+        })
     }
 
     /// Checks whether a hub can be thawed. Changes nothing.
-    pub async fn plan_thaw(&self, name: &str) -> Result<Thaw, BackupError> {
-        require_edition(&self.node).await?;
-        // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
-        let jobs = self.node.backups().await?.restores;
-        let recoveries = self.node.recoveries().await?;
-        let (view, hub) = self.node.current_hub(name).await?;
-        let reasons: BTreeSet<String> =
-            hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
-        if reasons.contains(FROZEN_SUPERSEDED) {
-            return Err(BackupError::Superseded(name.to_owned()));
-        }
-        if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
-            return Err(BackupError::Refused(format!(
-                "task hub {name:?} is frozen by a switchover or failover; see `outlast link status {name}`"
-            )));
-        }
-        if let Some(reason) = reasons
-            .iter()
-            .filter(|reason| frozen_by(reason).is_none())
-            .find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason))
-        {
-            let next = RecoveryJob::frozen_by(reason)
-                .map(|id| format!("`outlast recovery show {id}` gives the next step"));
-            return Err(BackupError::Refused(format!(
-                "task hub {name:?} is frozen by {reason}, which is still running; {}",
-                next.as_deref().unwrap_or("wait for it or cancel it")
-            )));
-        }
-        let (is_restored, mut under_replicated) = (reasons.contains(FROZEN_RESTORED), 0);
-        if is_restored && self.node.is_one_of_several() {
-            let layout = self.node.layout_with_voters(&VotersOf::Hub(name.to_owned()), VOTERS_WAIT).await?;
-            let voters = |partition| layout.voters.get(&(view.id, partition)).map_or(0, Vec::len);
-            under_replicated =
-                hub.partition_ids().filter(|it| voters(*it) < view.replicas_min as usize).count();
-        }
-        let supersedes = view.origin.clone().filter(|origin| origin.supersedes && is_restored);
-        Ok(Thaw { view, reasons, under_replicated, supersedes })
+    pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
+            let jobs = self.node.backups().await?.restores;
+            let recoveries = self.node.recoveries().await?;
+            let (view, hub) = self.node.current_hub(name).await?;
+            let reasons: BTreeSet<String> =
+                hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
+            if reasons.contains(FROZEN_SUPERSEDED) {
+                return Err(BackupError::Superseded(name.to_owned()));
+            }
+            if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
+                return Err(BackupError::Refused(format!(
+                    "task hub {name:?} is frozen by a switchover or failover; see `outlast link status {name}`"
+                )));
+            }
+            if let Some(reason) = reasons
+                .iter()
+                .filter(|reason| frozen_by(reason).is_none())
+                .find(|reason| !may_clear(reason, &jobs) && !RecoveryJob::has_released(&recoveries, reason))
+            {
+                let next = RecoveryJob::frozen_by(reason)
+                    .map(|id| format!("`outlast recovery show {id}` gives the next step"));
+                return Err(BackupError::Refused(format!(
+                    "task hub {name:?} is frozen by {reason}, which is still running; {}",
+                    next.as_deref().unwrap_or("wait for it or cancel it")
+                )));
+            }
+            let (is_restored, mut under_replicated) = (reasons.contains(FROZEN_RESTORED), 0);
+            if is_restored && self.node.is_one_of_several() {
+                let layout =
+                    self.node.layout_with_voters(&VotersOf::Hub(name.to_owned()), VOTERS_WAIT).await?;
+                let voters = |partition| layout.voters.get(&(view.id, partition)).map_or(0, Vec::len);
+                under_replicated =
+                    hub.partition_ids().filter(|it| voters(*it) < view.replicas_min as usize).count();
+            }
+            let supersedes = view.origin.clone().filter(|origin| origin.supersedes && is_restored);
+            Ok(Thaw { view, reasons, under_replicated, supersedes })
+        })
     }
 
     /// Executes a plan that the operator has confirmed.
-    pub async fn thaw(&self, plan: &Thaw, by: &str) -> Result<(), BackupError> {
-        let name = &plan.view.name;
-        let (view, hub) = self.node.current_hub(name).await?;
-        if view.id != plan.view.id {
-            return Err(BackupError::Refused(format!(
-                "task hub {name:?} was replaced meanwhile; repeat the command"
-            )));
-        }
-        let attested = if plan.supersedes.is_some() { "; source cluster attested dead" } else { "" };
-        let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
-        let detail = format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
-        self.node.record_audit_event(by, audit_event("thaw-hub", name, &detail)).await?;
-        if let Some(origin) = &plan.supersedes {
-            let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
-            let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
-            if archive.supersede(&claim).await?.by != claim.by {
-                return Err(BackupError::Superseded(name.clone()));
+    pub fn thaw<'a>(&'a self, plan: &'a Thaw, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+        Box::pin(async move {
+            let name = &plan.view.name;
+            let (view, hub) = self.node.current_hub(name).await?;
+            if view.id != plan.view.id {
+                return Err(BackupError::Refused(format!(
+                    "task hub {name:?} was replaced meanwhile; repeat the command"
+                )));
             }
-            // Before the first write, so that the hub never runs without its backup.
-            if view.backup.is_enabled() {
-                self.stores.describe(&view).await?;
+            let attested = if plan.supersedes.is_some() { "; source cluster attested dead" } else { "" };
+            let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
+            let detail =
+                format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
+            self.node.record_audit_event(by, audit_event("thaw-hub", name, &detail)).await?;
+            if let Some(origin) = &plan.supersedes {
+                let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
+                let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
+                if archive.supersede(&claim).await?.by != claim.by {
+                    return Err(BackupError::Superseded(name.clone()));
+                }
+                // Before the first write, so that the hub never runs without its backup.
+                if view.backup.is_enabled() {
+                    self.stores.describe(&view).await?;
+                }
+                hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
+                self.stores.publish_catalog(Some(&view.backup.url)).await?;
             }
-            hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
-            self.stores.publish_catalog(Some(&view.backup.url)).await?;
-        }
-        for reason in &plan.reasons {
-            hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
-        }
-        Ok(())
+            for reason in &plan.reasons {
+                hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
+            }
+            Ok(())
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use engine::partition::import::{self, Exported, ImportInstance, NotExportable};
 use engine::partition::{StatusName, view};
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::{Hub, Node};
 use partition::payloads::{Apart, part_of};
@@ -186,27 +187,30 @@ fn summarize(exported: &Exported) -> api::InstanceRestore {
 
 impl BackupService {
     /// Restores an instance or entity, or for a dry run only checks and describes that.
-    pub async fn restore_instance(
+    pub fn restore_instance(
         &self,
         request: InstanceRequest,
         meter: Arc<Meter>,
-    ) -> Result<api::InstanceRestore, BackupError> {
-        require_edition(&self.node).await?;
-        let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
-        request.check_id_is_free(&hub).await?;
-        let point = match request.options.source.at {
-            Some(_) => self.restore_point(&request.selector).await?,
-            None => self.point_before_purge(&hub, &request).await?,
-        };
-        let (archive, scratch, node) = (point.archive.clone(), self.scratch(), Arc::clone(&self.node));
-        let work = async move || {
-            let partition = request.id.partition(point.archive.partitions).0;
-            let source =
-                Source::open(&point.archive, partition, point.cut.points[partition as usize], &meter).await?;
-            let mut table = source.stage(&scratch.disk, &scratch.path).await?;
-            request.import(&node, &hub, &mut table, &point).await
-        };
-        self.stores.staging(&archive, work).await
+    ) -> BoxFuture<'_, Result<api::InstanceRestore, BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
+            request.check_id_is_free(&hub).await?;
+            let point = match request.options.source.at {
+                Some(_) => self.restore_point(&request.selector).await?,
+                None => self.point_before_purge(&hub, &request).await?,
+            };
+            let (archive, scratch, node) = (point.archive.clone(), self.scratch(), Arc::clone(&self.node));
+            let work = async move || {
+                let partition = request.id.partition(point.archive.partitions).0;
+                let source =
+                    Source::open(&point.archive, partition, point.cut.points[partition as usize], &meter)
+                        .await?;
+                let mut table = source.stage(&scratch.disk, &scratch.path).await?;
+                request.import(&node, &hub, &mut table, &point).await
+            };
+            self.stores.staging(&archive, work).await
+        })
     }
 
     async fn point_before_purge(

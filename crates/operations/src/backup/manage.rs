@@ -7,7 +7,7 @@ use archive::{Cut, Error, Timeline};
 use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
 use engine::catalog::{Command, HubView};
 use engine::partition::maintenance::{Barrier, Operation};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use node::access::audited;
 use node::{Hub, Node};
 use partition::maintenance::MaintenanceStatus;
@@ -36,95 +36,114 @@ pub struct HubBackup {
 
 impl ObjectStores {
     /// Validates a location, probes it, and builds the catalog command. An empty `hub` means the cluster default.
-    pub async fn prepare_enable(
-        &self,
-        hub: &str,
-        url: &str,
+    pub fn prepare_enable<'a>(
+        &'a self,
+        hub: &'a str,
+        url: &'a str,
         keep_days: u32,
-    ) -> Result<SetBackup, BackupError> {
-        require_edition(&self.node).await?;
-        let (location, platform) = (url.parse::<Location>()?, self.node.platform());
-        if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
-            return Err(BackupError::Location(format!(
-                "the retention period must be 1 to {KEEP_DAYS_MAX} days"
-            )));
-        }
-        let bucket = self.bucket(location.url())?;
-        if let Some(directory) = location.directory()
-            && std::path::absolute(&self.node.config().node.data_dir)
-                .is_ok_and(|data| directory.starts_with(data))
-        {
-            return Err(BackupError::Location(
-                "a backup inside the data directory would be lost with it".to_owned(),
-            ));
-        }
-        // A location that is in use and looks new is not mounted.
-        if self.hubs_backed_up_to(location.url()).await?.is_empty() {
-            self.client(location.url())?.initialize().await?;
-        }
-        Box::pin(self.check_store(location.url())).await?;
-        bucket.probe(platform.entropy.next_u64()).await?;
-        Ok(SetBackup { hub: hub.to_owned(), url: location.url().to_owned(), keep_days, nonce: self.nonce() })
+    ) -> BoxFuture<'a, Result<SetBackup, BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let (location, platform) = (url.parse::<Location>()?, self.node.platform());
+            if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
+                return Err(BackupError::Location(format!(
+                    "the retention period must be 1 to {KEEP_DAYS_MAX} days"
+                )));
+            }
+            let bucket = self.bucket(location.url())?;
+            if let Some(directory) = location.directory()
+                && std::path::absolute(&self.node.config().node.data_dir)
+                    .is_ok_and(|data| directory.starts_with(data))
+            {
+                return Err(BackupError::Location(
+                    "a backup inside the data directory would be lost with it".to_owned(),
+                ));
+            }
+            // A location that is in use and looks new is not mounted.
+            if self.hubs_backed_up_to(location.url()).await?.is_empty() {
+                self.client(location.url())?.initialize().await?;
+            }
+            Box::pin(self.check_store(location.url())).await?;
+            bucket.probe(platform.entropy.next_u64()).await?;
+            Ok(SetBackup {
+                hub: hub.to_owned(),
+                url: location.url().to_owned(),
+                keep_days,
+                nonce: self.nonce(),
+            })
+        })
     }
 }
 
 /// Commits a command from [`ObjectStores::prepare_enable`], or one with an empty URL, which disables backup.
-pub async fn set_backup(stores: &ObjectStores, command: SetBackup, by: &str) -> Result<(), BackupError> {
-    let hub = command.hub.clone();
-    let command = Command::SetBackup(SetBackup { nonce: stores.nonce(), ..command });
-    stores.node.change_catalog(&hub, audited(by, command)).await?;
-    if !hub.is_empty()
-        && let Err(why) = stores.publish_hub(&hub).await
-    {
-        tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
-    }
-    Ok(())
+pub fn set_backup<'a>(
+    stores: &'a ObjectStores,
+    command: SetBackup,
+    by: &'a str,
+) -> BoxFuture<'a, Result<(), BackupError>> {
+    Box::pin(async move {
+        let hub = command.hub.clone();
+        let command = Command::SetBackup(SetBackup { nonce: stores.nonce(), ..command });
+        stores.node.change_catalog(&hub, audited(by, command)).await?;
+        if !hub.is_empty()
+            && let Err(why) = stores.publish_hub(&hub).await
+        {
+            tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
+        }
+        Ok(())
+    })
 }
 
 /// The current RPO, freezes and problems of a hub.
-pub async fn status(node: &Node, name: &str) -> Result<HubBackup, BackupError> {
-    let (view, hub) = node.current_hub(name).await?;
-    let asked =
-        hub.partition_ids().map(|partition| tokio::time::timeout(STATUS_WAIT, hub.maintenance(partition)));
-    let partitions: Vec<_> = join_all(asked).await.into_iter().map(|status| status.ok()?.ok()).collect();
-    let rpo_of = |status: &Option<MaintenanceStatus>| {
-        let status = status
-            .as_ref()
-            .filter(|it| it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0)?;
-        Some(status.exposed_since().map_or(Duration::ZERO, |since| node.now().since(since)))
-    };
-    let rpo = partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));
-    let freezes = partitions.iter().flatten().flat_map(|status| status.state.freezes.clone()).collect();
-    let problems = (0..).zip(&partitions).filter_map(|(partition, status): (u32, _)| match status {
-        Some(status) => archiver::problem(status, node.now(), node.config().backup.rpo_warning),
-        None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
-    });
-    let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);
-    Ok(HubBackup { view, partitions, rpo, freezes, problem })
+pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBackup, BackupError>> {
+    Box::pin(async move {
+        let (view, hub) = node.current_hub(name).await?;
+        let asked = hub
+            .partition_ids()
+            .map(|partition| tokio::time::timeout(STATUS_WAIT, hub.maintenance(partition)));
+        let partitions: Vec<_> = join_all(asked).await.into_iter().map(|status| status.ok()?.ok()).collect();
+        let rpo_of = |status: &Option<MaintenanceStatus>| {
+            let status = status.as_ref().filter(|it| {
+                it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0
+            })?;
+            Some(status.exposed_since().map_or(Duration::ZERO, |since| node.now().since(since)))
+        };
+        let rpo =
+            partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));
+        let freezes = partitions.iter().flatten().flat_map(|status| status.state.freezes.clone()).collect();
+        let problems = (0..).zip(&partitions).filter_map(|(partition, status): (u32, _)| match status {
+            Some(status) => archiver::problem(status, node.now(), node.config().backup.rpo_warning),
+            None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
+        });
+        let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);
+        Ok(HubBackup { view, partitions, rpo, freezes, problem })
+    })
 }
 
 impl BackupService {
     /// Returns once everything acknowledged before the call is restorable from the store alone.
-    pub async fn create(&self, name: &str, barrier: Barrier) -> Result<Cut, BackupError> {
-        let (view, hub) = self.node.current_hub(name).await?;
-        let archive = self.stores.archive_of(&view)?;
-        if !self.stores.publish_hub(name).await? {
-            return Err(BackupError::Refused(format!(
-                "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
-            )));
-        }
-        let acknowledged = archive_barrier(&view, &hub, barrier).await?;
-        // Those entries and the snapshots may depend on later entries of other partitions, which a second barrier covers.
-        archive_barrier(&view, &hub, Barrier::default()).await?;
-        self.stores.publish_catalog(Some(&view.backup.url)).await?;
-        let cut = Timeline::load(&archive).await?.cut(None).await?;
-        match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
-            Some(partition) => Err(Error::Inconsistent(format!(
-                "the store lacks entries that partition {partition} has uploaded"
-            ))
-            .into()),
-            None => Ok(cut),
-        }
+    pub fn create<'a>(&'a self, name: &'a str, barrier: Barrier) -> BoxFuture<'a, Result<Cut, BackupError>> {
+        Box::pin(async move {
+            let (view, hub) = self.node.current_hub(name).await?;
+            let archive = self.stores.archive_of(&view)?;
+            if !self.stores.publish_hub(name).await? {
+                return Err(BackupError::Refused(format!(
+                    "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
+                )));
+            }
+            let acknowledged = archive_barrier(&view, &hub, barrier).await?;
+            // Those entries and the snapshots may depend on later entries of other partitions, which a second barrier covers.
+            archive_barrier(&view, &hub, Barrier::default()).await?;
+            self.stores.publish_catalog(Some(&view.backup.url)).await?;
+            let cut = Timeline::load(&archive).await?.cut(None).await?;
+            match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
+                Some(partition) => Err(Error::Inconsistent(format!(
+                    "the store lacks entries that partition {partition} has uploaded"
+                ))
+                .into()),
+                None => Ok(cut),
+            }
+        })
     }
 }
 

@@ -32,6 +32,7 @@ use control::Layout;
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::catalog::{self, Refusal};
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::{HubError, Node, for_each_open_hub};
 use runtime::tasks::Supervisor;
 use tokio::sync::{Semaphore, watch};
@@ -112,12 +113,14 @@ impl BackupService {
 }
 
 /// Refuses while a node may run a release that would skip maintenance commands.
-pub async fn require_edition(node: &Node) -> Result<(), BackupError> {
-    if node.has_edition(BACKUP_SINCE).await? {
-        Ok(())
-    } else {
-        Err(HubError::Barred(Refusal::NodesOlder).into())
-    }
+pub fn require_edition(node: &Node) -> BoxFuture<'_, Result<(), BackupError>> {
+    Box::pin(async move {
+        if node.has_edition(BACKUP_SINCE).await? {
+            Ok(())
+        } else {
+            Err(HubError::Barred(Refusal::NodesOlder).into())
+        }
+    })
 }
 
 /// Starts the background tasks of backup, restore and links. `listens` stands in for an unset `link.address`.

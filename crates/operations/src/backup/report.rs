@@ -9,6 +9,7 @@ use api::{
 use archive::{Cut, Error, Timeline, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
+use futures_util::future::BoxFuture;
 use runtime::observe::codes::Code;
 
 use super::{BackupError, BackupService, RestorePoint, Selector};
@@ -84,24 +85,26 @@ pub fn restore(job: &RestoreJob) -> api::Restore {
 
 impl BackupService {
     /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
-    pub async fn report_status(&self, view: &HubView) -> HubBackupStatus {
-        let (status, verification) =
-            tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view));
-        let (rpo, freezes, problem) = match status {
-            Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
-            Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
-        };
-        let config = Some(&view.backup).filter(|it| it.is_enabled());
-        HubBackupStatus {
-            hub: view.name.clone(),
-            url: config.map(|it| it.url.clone()),
-            archive: config.map(|it| it.archive.clone()),
-            keep_days: config.map(|it| it.keep_days),
-            rpo_ms: config.and(rpo).map(millis),
-            freezes,
-            problem: problem.map(|(code, detail)| warning(code, detail)),
-            verification,
-        }
+    pub fn report_status<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, HubBackupStatus> {
+        Box::pin(async move {
+            let (status, verification) =
+                tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view));
+            let (rpo, freezes, problem) = match status {
+                Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
+                Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
+            };
+            let config = Some(&view.backup).filter(|it| it.is_enabled());
+            HubBackupStatus {
+                hub: view.name.clone(),
+                url: config.map(|it| it.url.clone()),
+                archive: config.map(|it| it.archive.clone()),
+                keep_days: config.map(|it| it.keep_days),
+                rpo_ms: config.and(rpo).map(millis),
+                freezes,
+                problem: problem.map(|(code, detail)| warning(code, detail)),
+                verification,
+            }
+        })
     }
 
     async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
@@ -115,25 +118,30 @@ impl BackupService {
     }
 
     /// The ranges and gaps of each archive. A damaged archive does not hide the others.
-    pub async fn report_archives(&self, selector: &Selector) -> Result<ArchiveList, BackupError> {
-        let ((url, found), mut archives) = (self.archives(selector).await?, Vec::new());
-        let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
-        for (archive, descriptor) in found {
-            let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
-                Ok(ranges) => (ranges, None),
-                Err(error) if Error::is_damage(&error) => (Vec::new(), Some(BackupError::from(error))),
-                Err(error) => return Err(error.into()),
-            };
-            archives.push(BackupArchive {
-                archive: archive.id,
-                cluster: descriptor.cluster,
-                started_at: show_time(descriptor.started.into()),
-                ranges: ranges.iter().map(|it| range(it.from, it.to)).collect(),
-                gaps: ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect(),
-                problem: problem.map(|error| warning(error.code(), error.to_string())),
-            });
-        }
-        Ok(ArchiveList { schema: SCHEMA, url, archives })
+    pub fn report_archives<'a>(
+        &'a self,
+        selector: &'a Selector,
+    ) -> BoxFuture<'a, Result<ArchiveList, BackupError>> {
+        Box::pin(async move {
+            let ((url, found), mut archives) = (self.archives(selector).await?, Vec::new());
+            let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
+            for (archive, descriptor) in found {
+                let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
+                    Ok(ranges) => (ranges, None),
+                    Err(error) if Error::is_damage(&error) => (Vec::new(), Some(BackupError::from(error))),
+                    Err(error) => return Err(error.into()),
+                };
+                archives.push(BackupArchive {
+                    archive: archive.id,
+                    cluster: descriptor.cluster,
+                    started_at: show_time(descriptor.started.into()),
+                    ranges: ranges.iter().map(|it| range(it.from, it.to)).collect(),
+                    gaps: ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect(),
+                    problem: problem.map(|error| warning(error.code(), error.to_string())),
+                });
+            }
+            Ok(ArchiveList { schema: SCHEMA, url, archives })
+        })
     }
 }
 

@@ -40,27 +40,33 @@ impl BackupService {
     /// Stages a cut and checks checksums, state digests and message cursors.
     ///
     /// For the newest cut of a running hub it records the outcome, and requests a new snapshot if it finds damage.
-    pub async fn verify(&self, selector: &Selector, meter: Arc<Meter>) -> Result<Verified, BackupError> {
-        let outcome = self.stage_and_check(selector, meter).await;
-        let is_newest = selector.at.is_none() && selector.from.is_none() && selector.archive.is_none();
-        let verdict = match &outcome {
-            Ok(verified) => Ok(verified.point.cut.at),
-            Err(error @ BackupError::Archive(_)) => Err(error.record()),
-            Err(_) => return outcome,
-        };
-        if is_newest
-            && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
-            && let Ok(archive) = self.stores.archive_of(&view)
-        {
-            if matches!(&outcome, Err(BackupError::Archive(error)) if error.is_damage()) {
-                // The next verification asks again if this fails.
-                drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
+    pub fn verify<'a>(
+        &'a self,
+        selector: &'a Selector,
+        meter: Arc<Meter>,
+    ) -> BoxFuture<'a, Result<Verified, BackupError>> {
+        Box::pin(async move {
+            let outcome = self.stage_and_check(selector, meter).await;
+            let is_newest = selector.at.is_none() && selector.from.is_none() && selector.archive.is_none();
+            let verdict = match &outcome {
+                Ok(verified) => Ok(verified.point.cut.at),
+                Err(error @ BackupError::Archive(_)) => Err(error.record()),
+                Err(_) => return outcome,
+            };
+            if is_newest
+                && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
+                && let Ok(archive) = self.stores.archive_of(&view)
+            {
+                if matches!(&outcome, Err(BackupError::Archive(error)) if error.is_damage()) {
+                    // The next verification asks again if this fails.
+                    drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
+                }
+                let recorded = archive.record_verification(self.now(), verdict).await;
+                self.verifications.send_replace(());
+                return outcome.and_then(|verified| Ok(recorded.map(|()| verified)?));
             }
-            let recorded = archive.record_verification(self.now(), verdict).await;
-            self.verifications.send_replace(());
-            return outcome.and_then(|verified| Ok(recorded.map(|()| verified)?));
-        }
-        outcome
+            outcome
+        })
     }
 
     async fn stage_and_check(&self, selector: &Selector, meter: Arc<Meter>) -> Result<Verified, BackupError> {

@@ -3,6 +3,7 @@
 use api::DecideRequest;
 use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStep, Resolution};
 use engine::catalog::{Refusal, Reply};
+use futures_util::future::BoxFuture;
 use node::access::audited;
 use node::{HubError, Node};
 use runtime::observe::codes;
@@ -10,28 +11,32 @@ use runtime::observe::codes;
 use crate::backup::BackupError;
 
 /// Records an operator's decision. Repeating it changes nothing.
-pub async fn decide(
-    node: &Node,
+pub fn decide<'a>(
+    node: &'a Node,
     id: u64,
     request: DecideRequest,
-    by: &str,
-) -> Result<RecoveryJob, BackupError> {
-    let decision =
-        DataLossDecision { accept_single_copy: request.accept_single_copy, ..decision(request.decision, by) };
-    let resolution = decision.resolution;
-    record(node, &find(node, id).await?, decision).await?;
-    let job = find(node, id).await?;
-    let why = match &job.decision {
-        Some(recorded) if recorded.resolution == resolution => return Ok(job),
-        _ if job.is_founding() => {
-            format!("has not selected its data yet; follow it with `outlast recovery show {id}`")
-        }
-        _ => format!(
-            "takes no decision any more; to go back to the backup, run `outlast hub restore {} --replace`",
-            job.name
-        ),
-    };
-    Err(BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
+    by: &'a str,
+) -> BoxFuture<'a, Result<RecoveryJob, BackupError>> {
+    Box::pin(async move {
+        let decision = DataLossDecision {
+            accept_single_copy: request.accept_single_copy,
+            ..decision(request.decision, by)
+        };
+        let resolution = decision.resolution;
+        record(node, &find(node, id).await?, decision).await?;
+        let job = find(node, id).await?;
+        let why = match &job.decision {
+            Some(recorded) if recorded.resolution == resolution => return Ok(job),
+            _ if job.is_founding() => {
+                format!("has not selected its data yet; follow it with `outlast recovery show {id}`")
+            }
+            _ => format!(
+                "takes no decision any more; to go back to the backup, run `outlast hub restore {} --replace`",
+                job.name
+            ),
+        };
+        Err(BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
+    })
 }
 
 async fn find(node: &Node, id: u64) -> Result<RecoveryJob, BackupError> {

@@ -5,6 +5,7 @@ use engine::catalog::recovery::RECOVERY_SINCE;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{Operation, ParkedId, ResolveParked};
+use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::{Hub, Node};
 use runtime::observe::codes;
@@ -12,8 +13,11 @@ use runtime::observe::codes;
 use crate::backup::BackupError;
 
 /// The parked messages of a hub, in the order in which they were sent. The size of an uncommitted tail bounds them.
-pub async fn parked_messages(node: &Node, name: &str) -> Result<Vec<ParkedMessage>, BackupError> {
-    list(node, &node.current_hub(name).await?.1).await
+pub fn parked_messages<'a>(
+    node: &'a Node,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Vec<ParkedMessage>, BackupError>> {
+    Box::pin(async move { list(node, &node.current_hub(name).await?.1).await })
 }
 
 async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, BackupError> {
@@ -42,42 +46,45 @@ async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, BackupError>
 }
 
 /// Resends or drops messages, and returns those that this call removed. An unknown id fails it before any change.
-pub async fn resolve_parked(
-    node: &Node,
-    name: &str,
-    request: &ResolveParkedRequest,
-    by: &str,
-) -> Result<Vec<ParkedMessage>, BackupError> {
-    let (_, hub) = node.current_hub(name).await?;
-    let mut chosen = list(node, &hub).await?;
-    chosen.retain(|message| request.ids.contains(&message.id));
-    if let Some(id) = request.ids.iter().find(|id| chosen.iter().all(|message| message.id != **id)) {
-        let why = format!("task hub {name:?} has no parked message {id:?}");
-        return Err(BackupError::Recorded(&codes::RECOVERY_NOT_FOUND, why));
-    }
-    if request.dry_run || chosen.is_empty() {
-        return Ok(chosen);
-    }
-    let (resend, mut resolved) = (request.action == ParkedAction::Resend, Vec::new());
-    node.record_audit_event(
-        by,
-        audit_event(if resend { "resend-parked" } else { "drop-parked" }, name, &request.ids.join(",")),
-    )
-    .await?;
-    for message in chosen {
-        let id = ParkedId { to: message.to, sequence: message.sequence };
-        let operation = Operation::ResolveParked(ResolveParked { id, resend });
-        let reply = hub.ask_partition(PartitionId(message.from), operation.into()).await.map_err(|why| {
-            if resolved.is_empty() {
-                return why.into();
-            }
-            let why = format!(
-                "stopped at message {}: {why}; list the parked messages to see which remain",
-                message.id
-            );
-            BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why)
-        })?;
-        resolved.extend(matches!(reply, Reply::Done).then_some(message));
-    }
-    Ok(resolved)
+pub fn resolve_parked<'a>(
+    node: &'a Node,
+    name: &'a str,
+    request: &'a ResolveParkedRequest,
+    by: &'a str,
+) -> BoxFuture<'a, Result<Vec<ParkedMessage>, BackupError>> {
+    Box::pin(async move {
+        let (_, hub) = node.current_hub(name).await?;
+        let mut chosen = list(node, &hub).await?;
+        chosen.retain(|message| request.ids.contains(&message.id));
+        if let Some(id) = request.ids.iter().find(|id| chosen.iter().all(|message| message.id != **id)) {
+            let why = format!("task hub {name:?} has no parked message {id:?}");
+            return Err(BackupError::Recorded(&codes::RECOVERY_NOT_FOUND, why));
+        }
+        if request.dry_run || chosen.is_empty() {
+            return Ok(chosen);
+        }
+        let (resend, mut resolved) = (request.action == ParkedAction::Resend, Vec::new());
+        node.record_audit_event(
+            by,
+            audit_event(if resend { "resend-parked" } else { "drop-parked" }, name, &request.ids.join(",")),
+        )
+        .await?;
+        for message in chosen {
+            let id = ParkedId { to: message.to, sequence: message.sequence };
+            let operation = Operation::ResolveParked(ResolveParked { id, resend });
+            let reply =
+                hub.ask_partition(PartitionId(message.from), operation.into()).await.map_err(|why| {
+                    if resolved.is_empty() {
+                        return why.into();
+                    }
+                    let why = format!(
+                        "stopped at message {}: {why}; list the parked messages to see which remain",
+                        message.id
+                    );
+                    BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why)
+                })?;
+            resolved.extend(matches!(reply, Reply::Done).then_some(message));
+        }
+        Ok(resolved)
+    })
 }

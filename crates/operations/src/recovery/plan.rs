@@ -14,6 +14,7 @@ use engine::catalog::recovery::{
 use engine::catalog::{Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
 use engine::id::{LogId, NodeId, PartitionId};
 use engine::recovery::{Loss, Survivors};
+use futures_util::future::BoxFuture;
 use node::access::{audit_event, audited};
 use node::evidence::Collected;
 use node::layout::Layout;
@@ -55,52 +56,59 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
 }
 
 /// Forecasts the recovery of the requested partitions. Fails if `request.plan` is set and names another plan.
-pub async fn plan(
-    stores: &Arc<ObjectStores>,
-    request: &RecoverRequest,
-    name: &str,
-) -> Result<Plan, BackupError> {
-    let node = stores.node();
-    // Jobs first: if one founds its lineage in between, the layout shows it.
-    let (jobs, layout) = (node.recoveries().await?, node.layout().await?);
-    let hub =
-        layout.hubs.iter().find(|hub| hub.name == name).ok_or_else(|| HubError::NotFound(name.to_owned()))?;
-    if !node.is_one_of_several() {
-        return Err(refused(format!(
-            "a standalone node has no other replica; if a partition is damaged, run `outlast hub restore {name} --replace`"
-        )));
-    }
-    // A scratch hub needs no approval, which must not extend to removing nodes.
-    if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name) {
-        return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
-    }
-    let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
-    let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
-    let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
-    let partitions = situation.check_partitions(&request.partitions)?;
-    let mut job = situation.job(node, request, &partitions)?;
-    let ends = archived(&JobHost::new(stores), hub, &jobs, &partitions).await;
-    let unreadable =
-        ends.as_ref().err().map(|why| format!("The backup is not used, and may hold later writes: {why}."));
-    for partition in partitions {
-        let end = ends.as_ref().ok().and_then(|ends| ends.get(&partition).copied());
-        let selection = situation.forecast(partition, end).map_err(|why| {
-            let backup =
-                ends.as_ref().err().map_or_else(|| "no backup helps".to_owned(), ToString::to_string);
-            BackupError::Recorded(
-                &codes::RECOVERY_NO_SOURCE,
-                format!("cannot recover {name}/{partition}: {why}; {backup}"),
-            )
-        })?;
-        job.partitions.push(PartitionRecovery::planned(partition, selection));
-    }
-    situation.check_copies(request)?;
-    job.plan = hash(&job, layout.cluster_settings.edition());
-    if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
-        return Err(stale(name));
-    }
-    let warnings = situation.warnings(&job).into_iter().chain(unreadable).collect();
-    Ok(Plan { job, warnings, layout })
+pub fn plan<'a>(
+    stores: &'a Arc<ObjectStores>,
+    request: &'a RecoverRequest,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Plan, BackupError>> {
+    Box::pin(async move {
+        let node = stores.node();
+        // Jobs first: if one founds its lineage in between, the layout shows it.
+        let (jobs, layout) = (node.recoveries().await?, node.layout().await?);
+        let hub = layout
+            .hubs
+            .iter()
+            .find(|hub| hub.name == name)
+            .ok_or_else(|| HubError::NotFound(name.to_owned()))?;
+        if !node.is_one_of_several() {
+            return Err(refused(format!(
+                "a standalone node has no other replica; if a partition is damaged, run `outlast hub restore {name} --replace`"
+            )));
+        }
+        // A scratch hub needs no approval, which must not extend to removing nodes.
+        if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name) {
+            return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
+        }
+        let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
+        let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
+        let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
+        let partitions = situation.check_partitions(&request.partitions)?;
+        let mut job = situation.job(node, request, &partitions)?;
+        let ends = archived(&JobHost::new(stores), hub, &jobs, &partitions).await;
+        let unreadable = ends
+            .as_ref()
+            .err()
+            .map(|why| format!("The backup is not used, and may hold later writes: {why}."));
+        for partition in partitions {
+            let end = ends.as_ref().ok().and_then(|ends| ends.get(&partition).copied());
+            let selection = situation.forecast(partition, end).map_err(|why| {
+                let backup =
+                    ends.as_ref().err().map_or_else(|| "no backup helps".to_owned(), ToString::to_string);
+                BackupError::Recorded(
+                    &codes::RECOVERY_NO_SOURCE,
+                    format!("cannot recover {name}/{partition}: {why}; {backup}"),
+                )
+            })?;
+            job.partitions.push(PartitionRecovery::planned(partition, selection));
+        }
+        situation.check_copies(request)?;
+        job.plan = hash(&job, layout.cluster_settings.edition());
+        if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
+            return Err(stale(name));
+        }
+        let warnings = situation.warnings(&job).into_iter().chain(unreadable).collect();
+        Ok(Plan { job, warnings, layout })
+    })
 }
 
 fn stale(name: &str) -> BackupError {
@@ -296,25 +304,32 @@ impl Situation<'_> {
 }
 
 /// Records a plan in the catalog. From then on the recovery runs without the caller.
-pub async fn start(node: &Node, plan: &Plan, by: &str) -> Result<RecoveryJob, BackupError> {
-    let RecoveryJob { name, plan: hash, .. } = &plan.job;
-    // A separate entry, because it must precede the rise of the cluster version that the job needs.
-    if plan.job.trigger() != Trigger::Automatic {
-        let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
-        let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
-        node.record_audit_event(by, audit_event(APPROVAL_VERB, name, &detail)).await?;
-    }
-    if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
-        // Each node has either reported, which older versions cannot, or is attested dead.
-        let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
-        node.change_catalog(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes })).await?;
-    }
-    let job = Box::new(RecoveryJob { by: by.to_owned(), ..plan.job.clone() });
-    match node.change_catalog(name, audited(by, Command::BeginRecovery(job))).await {
-        Err(HubError::Barred(Refusal::PlanOutdated)) => return Err(stale(name)),
-        begun => begun?,
-    };
-    let recorded = node.recoveries().await.unwrap_or_default().into_iter().rfind(|job| job.plan == *hash);
-    let why = "the recovery has started, but the catalog did not return it; see `outlast recovery list`";
-    recorded.ok_or_else(|| BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why.to_owned()))
+pub fn start<'a>(
+    node: &'a Node,
+    plan: &'a Plan,
+    by: &'a str,
+) -> BoxFuture<'a, Result<RecoveryJob, BackupError>> {
+    Box::pin(async move {
+        let RecoveryJob { name, plan: hash, .. } = &plan.job;
+        // A separate entry, because it must precede the rise of the cluster version that the job needs.
+        if plan.job.trigger() != Trigger::Automatic {
+            let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
+            let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
+            node.record_audit_event(by, audit_event(APPROVAL_VERB, name, &detail)).await?;
+        }
+        if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
+            // Each node has either reported, which older versions cannot, or is attested dead.
+            let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
+            node.change_catalog(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes }))
+                .await?;
+        }
+        let job = Box::new(RecoveryJob { by: by.to_owned(), ..plan.job.clone() });
+        match node.change_catalog(name, audited(by, Command::BeginRecovery(job))).await {
+            Err(HubError::Barred(Refusal::PlanOutdated)) => return Err(stale(name)),
+            begun => begun?,
+        };
+        let recorded = node.recoveries().await.unwrap_or_default().into_iter().rfind(|job| job.plan == *hash);
+        let why = "the recovery has started, but the catalog did not return it; see `outlast recovery list`";
+        recorded.ok_or_else(|| BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why.to_owned()))
+    })
 }

@@ -6,6 +6,7 @@ use api::{RecoveryPolicyChange, SCHEMA};
 use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 use engine::catalog::{Command, HubView};
 use engine::limits::NAME_BYTES_MAX;
+use futures_util::future::BoxFuture;
 use node::Node;
 use node::access::audited;
 use runtime::observe::codes;
@@ -27,24 +28,26 @@ pub fn describe_policy(hub: &HubView) -> api::RecoveryPolicy {
 }
 
 /// Applies a change and returns the resulting policy.
-pub async fn set_policy(
-    node: &Node,
-    name: &str,
-    change: &RecoveryPolicyChange,
-    by: &str,
-) -> Result<api::RecoveryPolicy, BackupError> {
-    require_edition(node).await?;
-    let (hub, _) = node.current_hub(name).await?;
-    let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
-        .map_err(|why| BackupError::Recorded(&codes::RECOVERY_REFUSED, why))?;
-    if let (Some(handler), Some(_)) = (&policy.handler, &change.handler) {
-        node.current_hub(&handler.hub).await?;
-    }
-    if !change.dry_run {
-        let command = SetRecoveryPolicy { hub: name.to_owned(), policy: policy.clone() };
-        node.change_catalog(name, audited(by, Command::SetRecoveryPolicy(command))).await?;
-    }
-    Ok(describe_policy(&HubView { recovery: Some(Box::new(policy)), ..hub }))
+pub fn set_policy<'a>(
+    node: &'a Node,
+    name: &'a str,
+    change: &'a RecoveryPolicyChange,
+    by: &'a str,
+) -> BoxFuture<'a, Result<api::RecoveryPolicy, BackupError>> {
+    Box::pin(async move {
+        require_edition(node).await?;
+        let (hub, _) = node.current_hub(name).await?;
+        let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
+            .map_err(|why| BackupError::Recorded(&codes::RECOVERY_REFUSED, why))?;
+        if let (Some(handler), Some(_)) = (&policy.handler, &change.handler) {
+            node.current_hub(&handler.hub).await?;
+        }
+        if !change.dry_run {
+            let command = SetRecoveryPolicy { hub: name.to_owned(), policy: policy.clone() };
+            node.change_catalog(name, audited(by, Command::SetRecoveryPolicy(command))).await?;
+        }
+        Ok(describe_policy(&HubView { recovery: Some(Box::new(policy)), ..hub }))
+    })
 }
 
 fn changed(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{BrokenRelation, BrokenRelations, SCHEMA, shell_word};
 use engine::id::InstanceId;
 use engine::partition::relations::{Breakage, Broken, broken};
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use node::{Hub, HubError, Node};
 use partition::messages::Unavailable;
 
@@ -14,23 +14,29 @@ const LISTED_MAX: usize = 1_000;
 const SCANS: usize = 3;
 
 /// The relations that are broken now. A hub that was never recovered has none.
-pub async fn broken_relations(node: &Node, name: &str) -> Result<BrokenRelations, HubError> {
-    let (view, hub) = node.current_hub(name).await?;
-    let placements = node.layout().await?.placements;
-    let recovered = placements.iter().filter(|it| it.hub == view.id && it.founded.is_some());
-    let recovered: BTreeSet<_> = recovered.map(|it| it.partition).collect();
-    let mut found = if recovered.is_empty() { BTreeSet::new() } else { scan(&hub).await? };
-    // Elsewhere a child without a parent is the result of a purge or restart.
-    let is_recovered =
-        |id: &str| InstanceId::parse(id).is_ok_and(|id| recovered.contains(&id.partition(view.partitions)));
-    found.retain(|it| it.kind != Breakage::LostParent || is_recovered(&it.fact.instance));
-    for _ in 1..SCANS {
-        if !found.is_empty() {
-            found = &found & &scan(&hub).await?;
+pub fn broken_relations<'a>(
+    node: &'a Node,
+    name: &'a str,
+) -> BoxFuture<'a, Result<BrokenRelations, HubError>> {
+    Box::pin(async move {
+        let (view, hub) = node.current_hub(name).await?;
+        let placements = node.layout().await?.placements;
+        let recovered = placements.iter().filter(|it| it.hub == view.id && it.founded.is_some());
+        let recovered: BTreeSet<_> = recovered.map(|it| it.partition).collect();
+        let mut found = if recovered.is_empty() { BTreeSet::new() } else { scan(&hub).await? };
+        // Elsewhere a child without a parent is the result of a purge or restart.
+        let is_recovered = |id: &str| {
+            InstanceId::parse(id).is_ok_and(|id| recovered.contains(&id.partition(view.partitions)))
+        };
+        found.retain(|it| it.kind != Breakage::LostParent || is_recovered(&it.fact.instance));
+        for _ in 1..SCANS {
+            if !found.is_empty() {
+                found = &found & &scan(&hub).await?;
+            }
         }
-    }
-    let relations = found.iter().take(LISTED_MAX).map(|it| describe(it, name)).collect();
-    Ok(BrokenRelations { schema: SCHEMA, count: found.len(), relations })
+        let relations = found.iter().take(LISTED_MAX).map(|it| describe(it, name)).collect();
+        Ok(BrokenRelations { schema: SCHEMA, count: found.len(), relations })
+    })
 }
 
 async fn scan(hub: &Hub) -> Result<BTreeSet<Broken>, Unavailable> {

@@ -11,6 +11,7 @@ use engine::catalog::backup::{ChangeLink, JoinLink, LinkConfig, LinkStep};
 use engine::catalog::{Command, is_hub_name};
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::HubError;
 use node::access::audit_event;
 use runtime::observe::codes;
@@ -96,49 +97,51 @@ fn is_released(reason: &str, record: &Record) -> bool {
 
 impl BackupService {
     /// Makes this cluster the standby of a hub that another cluster backs up to `from`. Safe to repeat.
-    pub async fn create_link(
-        &self,
-        hub: &str,
-        from: &str,
-        archive: Option<&str>,
-        by: &str,
-    ) -> Result<HubLink, BackupError> {
-        require_edition(&self.node).await?;
-        if !is_hub_name(hub) {
-            return Err(HubError::InvalidName(hub.to_owned()).into());
-        }
-        let (url, backups) = (from.parse::<Location>()?.url().to_owned(), self.node.backups().await?);
-        match backups.links.iter().find(|row| row.hub == hub) {
-            Some(row) if row.url == url && row.reserved != 0 => return self.show_link(hub).await,
-            Some(row) => {
-                return Err(refused(format!("task hub {hub:?} is already linked through {}", row.url)));
+    pub fn create_link<'a>(
+        &'a self,
+        hub: &'a str,
+        from: &'a str,
+        archive: Option<&'a str>,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            if !is_hub_name(hub) {
+                return Err(HubError::InvalidName(hub.to_owned()).into());
             }
-            None => {}
-        }
-        if self.node.hubs().await?.iter().any(|view| view.name == hub) {
-            return Err(refused(format!(
-                "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
-            )));
-        }
-        let cluster = Some(backups.cluster)
-            .filter(|id| !id.is_empty())
-            .unwrap_or_else(|| hex::encode(self.stores.nonce()));
-        let bucket = self.stores.bucket(&url)?;
-        let store = LinkStore::new(bucket.clone(), hub);
-        let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &cluster)).await?;
-        let config = LinkConfig { cluster, lease_ms: record.lease_ms };
-        let step = Some(LinkStep::Join(JoinLink { url, config, observed: observed(&record), owned: 0 }));
-        Box::pin(self.change(
-            hub,
-            by,
-            Command::ChangeLink(ChangeLink { hub: hub.to_owned(), reserved: 0, step }),
-        ))
-        .await?;
-        // The controller repeats this after a failure, and leaves the link if another standby was first.
-        if store.append(&record).await == Ok(false) {
-            return Err(refused(format!("another cluster has just become the standby of {hub:?}")));
-        }
-        self.show_link(hub).await
+            let (url, backups) = (from.parse::<Location>()?.url().to_owned(), self.node.backups().await?);
+            match backups.links.iter().find(|row| row.hub == hub) {
+                Some(row) if row.url == url && row.reserved != 0 => return self.show_link(hub).await,
+                Some(row) => {
+                    return Err(refused(format!("task hub {hub:?} is already linked through {}", row.url)));
+                }
+                None => {}
+            }
+            if self.node.hubs().await?.iter().any(|view| view.name == hub) {
+                return Err(refused(format!(
+                    "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
+                )));
+            }
+            let cluster = Some(backups.cluster)
+                .filter(|id| !id.is_empty())
+                .unwrap_or_else(|| hex::encode(self.stores.nonce()));
+            let bucket = self.stores.bucket(&url)?;
+            let store = LinkStore::new(bucket.clone(), hub);
+            let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &cluster)).await?;
+            let config = LinkConfig { cluster, lease_ms: record.lease_ms };
+            let step = Some(LinkStep::Join(JoinLink { url, config, observed: observed(&record), owned: 0 }));
+            Box::pin(self.change(
+                hub,
+                by,
+                Command::ChangeLink(ChangeLink { hub: hub.to_owned(), reserved: 0, step }),
+            ))
+            .await?;
+            // The controller repeats this after a failure, and leaves the link if another standby was first.
+            if store.append(&record).await == Ok(false) {
+                return Err(refused(format!("another cluster has just become the standby of {hub:?}")));
+            }
+            self.show_link(hub).await
+        })
     }
 
     async fn joining_record(
@@ -217,39 +220,45 @@ impl BackupService {
     }
 
     /// Asks the owner to hand the hub over. A switchover that is already in progress is returned.
-    pub async fn switch_over(
-        &self,
-        hub: &str,
-        options: &SwitchoverRequest,
-        by: &str,
-    ) -> Result<HubLink, BackupError> {
-        let timeout_seconds = options.timeout_seconds.unwrap_or(TIMEOUT_SECONDS);
-        if !(1..=TIMEOUT_SECONDS_MAX).contains(&timeout_seconds) {
-            let why = format!("the timeout must be 1 to {TIMEOUT_SECONDS_MAX} seconds");
-            return Err(BackupError::Recorded(&codes::BODY_INVALID, why));
-        }
-        let link = self.current_link(hub).await?;
-        check_standby(&link)?;
-        let status = Box::pin(self.describe_link(&link)).await;
-        if !matches!(status.state, LinkState::Ready | LinkState::SwitchingOver) {
-            let why = status.problem.map_or_else(|| "it has no current copy yet".to_owned(), |it| it.detail);
-            let why = format!("the standby of {hub:?} is not ready for a switchover: {why}");
-            return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
-        }
-        if options.dry_run || link.record.is_switching() {
-            return Ok(status);
-        }
-        let ignore_unreachable = options.ignore_unreachable;
-        let detail = format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
-        Box::pin(self.node.record_audit_event(by, audit_event("switch-over-link", hub, &detail))).await?;
-        let request =
-            Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
-        Box::pin(self.start_request(link, State::Requested, request)).await
+    pub fn switch_over<'a>(
+        &'a self,
+        hub: &'a str,
+        options: &'a SwitchoverRequest,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+        Box::pin(async move {
+            let timeout_seconds = options.timeout_seconds.unwrap_or(TIMEOUT_SECONDS);
+            if !(1..=TIMEOUT_SECONDS_MAX).contains(&timeout_seconds) {
+                let why = format!("the timeout must be 1 to {TIMEOUT_SECONDS_MAX} seconds");
+                return Err(BackupError::Recorded(&codes::BODY_INVALID, why));
+            }
+            let link = self.current_link(hub).await?;
+            check_standby(&link)?;
+            let status = Box::pin(self.describe_link(&link)).await;
+            if !matches!(status.state, LinkState::Ready | LinkState::SwitchingOver) {
+                let why =
+                    status.problem.map_or_else(|| "it has no current copy yet".to_owned(), |it| it.detail);
+                let why = format!("the standby of {hub:?} is not ready for a switchover: {why}");
+                return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
+            }
+            if options.dry_run || link.record.is_switching() {
+                return Ok(status);
+            }
+            let ignore_unreachable = options.ignore_unreachable;
+            let detail =
+                format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
+            Box::pin(self.node.record_audit_event(by, audit_event("switch-over-link", hub, &detail))).await?;
+            let request =
+                Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
+            Box::pin(self.start_request(link, State::Requested, request)).await
+        })
     }
 
     /// What a failover would lose now. Changes nothing.
-    pub async fn plan_failover(&self, hub: &str) -> Result<FailoverPlan, BackupError> {
-        Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await
+    pub fn plan_failover<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<FailoverPlan, BackupError>> {
+        Box::pin(
+            async move { Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await },
+        )
     }
 
     /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
@@ -336,81 +345,94 @@ impl BackupService {
     }
 
     /// Fences the owner, after which this cluster takes over. A failover that is already in progress is returned.
-    pub async fn fail_over(
-        &self,
-        hub: &str,
-        request: &FailoverRequest,
-        by: &str,
-    ) -> Result<HubLink, BackupError> {
-        let link = Box::pin(self.link_for_failover(hub)).await?;
-        let plan = Box::pin(self.failover_plan(&link)).await?;
-        if plan.plan != request.plan {
-            return Err(refused(format!(
-                "the plan is out of date; review `outlast link failover {hub} --dry-run`"
-            )));
-        }
-        if link.record.state() == State::FailingOver {
-            return Ok(Box::pin(self.describe_link(&link)).await);
-        }
-        if plan.lease_wait_ms.is_none() && !request.attest_owner_down {
-            let why = "the link has no lease; make sure that the owner is down, then set attest_owner_down";
-            return Err(BackupError::Recorded(&codes::CONFIRMATION_MISSING, why.to_owned()));
-        }
-        let fence = if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
-        Box::pin(self.node.record_audit_event(
-            by,
-            audit_event("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan)),
-        ))
-        .await?;
-        let request = Request { by: by.to_owned(), ..Request::default() };
-        Box::pin(self.start_request(link, State::FailingOver, request)).await
+    pub fn fail_over<'a>(
+        &'a self,
+        hub: &'a str,
+        request: &'a FailoverRequest,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+        Box::pin(async move {
+            let link = Box::pin(self.link_for_failover(hub)).await?;
+            let plan = Box::pin(self.failover_plan(&link)).await?;
+            if plan.plan != request.plan {
+                return Err(refused(format!(
+                    "the plan is out of date; review `outlast link failover {hub} --dry-run`"
+                )));
+            }
+            if link.record.state() == State::FailingOver {
+                return Ok(Box::pin(self.describe_link(&link)).await);
+            }
+            if plan.lease_wait_ms.is_none() && !request.attest_owner_down {
+                let why =
+                    "the link has no lease; make sure that the owner is down, then set attest_owner_down";
+                return Err(BackupError::Recorded(&codes::CONFIRMATION_MISSING, why.to_owned()));
+            }
+            let fence =
+                if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
+            Box::pin(self.node.record_audit_event(
+                by,
+                audit_event("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan)),
+            ))
+            .await?;
+            let request = Request { by: by.to_owned(), ..Request::default() };
+            Box::pin(self.start_request(link, State::FailingOver, request)).await
+        })
     }
 
     /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
-    pub async fn delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
-        let link = self.current_link(hub).await?;
-        if link.record.state() == State::Ended {
-            return Ok(());
-        }
-        Box::pin(self.node.record_audit_event(by, audit_event("delete-link", hub, &link.row.url))).await?;
-        self.append_record(&link, &link.record.next(State::Ended)).await
+    pub fn delete_link<'a>(&'a self, hub: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+        Box::pin(async move {
+            let link = self.current_link(hub).await?;
+            if link.record.state() == State::Ended {
+                return Ok(());
+            }
+            Box::pin(self.node.record_audit_event(by, audit_event("delete-link", hub, &link.row.url)))
+                .await?;
+            self.append_record(&link, &link.record.next(State::Ended)).await
+        })
     }
 
     /// Leaves a link even without the store. A superseded owner is retired as it is. Any other serves again,
     /// unless an undecided takeover has frozen it.
-    pub async fn force_delete_link(&self, hub: &str, by: &str) -> Result<(), BackupError> {
-        let known = self.link(hub).await?;
-        Box::pin(self.node.record_audit_event(by, audit_event("force-delete-link", hub, &known.row.url)))
-            .await?;
-        let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
-            Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
-                return self.append_record(&link, &link.record.next(State::Ended)).await;
-            }
-            Ok(Ok(link)) => link,
-            Ok(Err(_)) | Err(_) => known,
-        };
-        match &link.view {
-            Some(view) if link.is_superseded() => {
-                self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
-            }
-            Some(_) => {
-                let (_, open) = Box::pin(self.node.current_hub(hub)).await?;
-                let statuses = open.maintenance_of_all().await?;
-                let reasons: BTreeSet<_> = statuses
-                    .into_iter()
-                    .flat_map(|it| it.state.freezes)
-                    .filter(|it| is_released(it, &link.record))
-                    .collect();
-                for reason in reasons {
-                    open.maintain_all(&Operation::Thaw(reason)).await?;
+    pub fn force_delete_link<'a>(
+        &'a self,
+        hub: &'a str,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
+        Box::pin(async move {
+            let known = self.link(hub).await?;
+            Box::pin(self.node.record_audit_event(by, audit_event("force-delete-link", hub, &known.row.url)))
+                .await?;
+            let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
+                Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
+                    return self.append_record(&link, &link.record.next(State::Ended)).await;
                 }
+                Ok(Ok(link)) => link,
+                Ok(Err(_)) | Err(_) => known,
+            };
+            match &link.view {
+                Some(view) if link.is_superseded() => {
+                    self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
+                }
+                Some(_) => {
+                    let (_, open) = Box::pin(self.node.current_hub(hub)).await?;
+                    let statuses = open.maintenance_of_all().await?;
+                    let reasons: BTreeSet<_> = statuses
+                        .into_iter()
+                        .flat_map(|it| it.state.freezes)
+                        .filter(|it| is_released(it, &link.record))
+                        .collect();
+                    for reason in reasons {
+                        open.maintain_all(&Operation::Thaw(reason)).await?;
+                    }
+                }
+                None => {}
             }
-            None => {}
-        }
-        self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
-        // Opens this node's gate before the caller's next request.
-        drop(Box::pin(self.node.current_hub(hub)).await);
-        Ok(())
+            self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
+            // Opens this node's gate before the caller's next request.
+            drop(Box::pin(self.node.current_hub(hub)).await);
+            Ok(())
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use api::{HubLink, LinkPartition, LinkReceipt, LinkRole, LinkState, SCHEMA, Tran
 use archive::link::{Heartbeat, LostRequest, StandbyCut, State, Transfer};
 use archive::show_time;
 use engine::time::Timestamp;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
@@ -66,17 +66,19 @@ fn state(link: &Link, is_current: bool) -> LinkState {
 
 impl BackupService {
     /// Every link of this cluster.
-    pub async fn list_links(&self) -> Result<Vec<HubLink>, BackupError> {
-        let rows = self.node.backups().await?.links;
-        let described: Vec<_> = rows.iter().map(|row| Box::pin(self.show_link(&row.hub))).collect();
-        let mut links = join_all(described).await;
-        links.retain(|link| !link.as_ref().is_err_and(|error| error.code() == &codes::LINK_NOT_FOUND));
-        links.into_iter().collect()
+    pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, BackupError>> {
+        Box::pin(async move {
+            let rows = self.node.backups().await?.links;
+            let described: Vec<_> = rows.iter().map(|row| Box::pin(self.show_link(&row.hub))).collect();
+            let mut links = join_all(described).await;
+            links.retain(|link| !link.as_ref().is_err_and(|error| error.code() == &codes::LINK_NOT_FOUND));
+            links.into_iter().collect()
+        })
     }
 
     /// A link's state, and what a failover would lose now.
-    pub async fn show_link(&self, hub: &str) -> Result<HubLink, BackupError> {
-        Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await)
+    pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+        Box::pin(async move { Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await) })
     }
 
     pub(super) async fn link_heartbeat(&self, link: &Link, cluster: &str) -> Option<Heartbeat> {
@@ -136,31 +138,45 @@ impl BackupService {
     }
 
     /// A receipt with its lost requests. Until the old owner reports them, it lists those that the archive has.
-    pub async fn link_receipt(&self, hub: &str, id: u64) -> Result<LinkReceipt, BackupError> {
-        let link = self.link(hub).await?;
-        let Some(transfer) = link.record.transfers.iter().find(|transfer| transfer.id == id) else {
-            let why = format!("the link of task hub {hub:?} has no receipt {id}");
-            return Err(BackupError::Recorded(&codes::LINK_NOT_FOUND, why));
-        };
-        let mut receipt = LinkReceipt { partitions: partitions(&transfer.cut), ..summary(hub, transfer) };
-        let requests = match transfer.lost {
-            Some(0) => Vec::new(),
-            Some(_) => {
-                let loss = self.link_store(&link.row)?.loss(id).await?;
-                loss.ok_or_else(|| archive::Error::Missing(format!("links/{hub}/losses/{id:020}")))?.requests
-            }
-            None => {
-                receipt.note =
-                    Some("The old owner has not returned, so more requests may be lost.".to_owned());
-                let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
-                let listed =
-                    tokio::time::timeout(RECEIPT_WAIT, Box::pin(loss::archived_beyond(&archive, transfer)));
-                listed.await.ok().and_then(Result::ok).unwrap_or_default()
-            }
-        };
-        let convert =
-            |LostRequest { position, at, kind, id, name }| api::LostRequest { position, at, kind, id, name };
-        receipt.lost_requests = requests.into_iter().map(convert).collect();
-        Ok(receipt)
+    pub fn link_receipt<'a>(
+        &'a self,
+        hub: &'a str,
+        id: u64,
+    ) -> BoxFuture<'a, Result<LinkReceipt, BackupError>> {
+        Box::pin(async move {
+            let link = self.link(hub).await?;
+            let Some(transfer) = link.record.transfers.iter().find(|transfer| transfer.id == id) else {
+                let why = format!("the link of task hub {hub:?} has no receipt {id}");
+                return Err(BackupError::Recorded(&codes::LINK_NOT_FOUND, why));
+            };
+            let mut receipt = LinkReceipt { partitions: partitions(&transfer.cut), ..summary(hub, transfer) };
+            let requests = match transfer.lost {
+                Some(0) => Vec::new(),
+                Some(_) => {
+                    let loss = self.link_store(&link.row)?.loss(id).await?;
+                    loss.ok_or_else(|| archive::Error::Missing(format!("links/{hub}/losses/{id:020}")))?
+                        .requests
+                }
+                None => {
+                    receipt.note =
+                        Some("The old owner has not returned, so more requests may be lost.".to_owned());
+                    let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
+                    let listed = tokio::time::timeout(
+                        RECEIPT_WAIT,
+                        Box::pin(loss::archived_beyond(&archive, transfer)),
+                    );
+                    listed.await.ok().and_then(Result::ok).unwrap_or_default()
+                }
+            };
+            let convert = |LostRequest { position, at, kind, id, name }| api::LostRequest {
+                position,
+                at,
+                kind,
+                id,
+                name,
+            };
+            receipt.lost_requests = requests.into_iter().map(convert).collect();
+            Ok(receipt)
+        })
     }
 }

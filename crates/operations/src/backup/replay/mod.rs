@@ -16,6 +16,7 @@ use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::Hub;
 use node::access::audit_event;
 use partition::messages::Unavailable;
@@ -39,61 +40,77 @@ pub struct Replay {
 
 impl BackupService {
     /// Lists the selected commands and, unless it is a dry run, resubmits them in their original order.
-    pub async fn replay(&self, request: Replay, meter: Arc<Meter>) -> Result<ReplayReceipt, BackupError> {
-        require_edition(&self.node).await?;
-        let Replay { selector, options, by, .. } = &request;
-        let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
-        if !options.dry_run && hub.maintenance_of_all().await?.iter().any(|it| !it.state.freezes.is_empty()) {
-            return Err(BackupError::Refused(format!(
-                "task hub {0:?} is frozen; run `outlast hub thaw {0}` first",
-                target.name
-            )));
-        }
-        let (archive, start) = match options.failover {
-            Some(id) => Box::pin(self.failover_cut(&selector.hub, id)).await?,
-            None => self.replay_start(selector).await?,
-        };
-        if let Some(writer) =
-            self.node.hubs().await?.iter().find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
-        {
-            // If the upload fails, the receipt shows where the archive ends.
-            drop(Box::pin(self.create(&writer.name, Barrier::default())).await);
-        }
-        let mut timeline = Timeline::load(&archive).await?;
-        let end = timeline.cut(None).await?;
-        // An owner that never returns leaves requests beyond the last consistent cut.
-        let ends = match options.failover {
-            Some(_) => timeline.ends().await?,
-            None => end.points.iter().map(|point| point.index).collect(),
-        };
-        let (mut scan, scratch) = (Scan::new(request.clone(), archive.clone(), meter), self.scratch());
-        let work = async move || {
-            for (partition, (start, end)) in (0..).zip(start.iter().zip(ends)) {
-                scan.read_partition(partition, *start, end, &scratch).await?;
+    pub fn replay(
+        &self,
+        request: Replay,
+        meter: Arc<Meter>,
+    ) -> BoxFuture<'_, Result<ReplayReceipt, BackupError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let Replay { selector, options, by, .. } = &request;
+            let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
+            if !options.dry_run
+                && hub.maintenance_of_all().await?.iter().any(|it| !it.state.freezes.is_empty())
+            {
+                return Err(BackupError::Refused(format!(
+                    "task hub {0:?} is frozen; run `outlast hub thaw {0}` first",
+                    target.name
+                )));
             }
-            Ok(scan)
-        };
-        let Scan { mut found, other_kinds, .. } = self.stores.staging(&archive, work).await?;
-        found.sort_by_key(|it| it.at);
-        for command in found.iter_mut().filter(|it| !options.again && contains(&target, &archive, it)) {
-            command.listed.outcome = ReplayOutcome::Present;
-        }
-        if !options.dry_run {
-            let mut pending: Vec<_> =
-                found.iter_mut().filter(|it| it.listed.outcome == ReplayOutcome::Pending).collect();
-            let positions: Vec<_> = pending.iter().map(|it| it.listed.position.as_str()).collect();
-            let detail =
-                format!("{} commands of archive {}: {}", positions.len(), archive.id, positions.join(" "));
-            self.node.record_audit_event(by, audit_event("replay-backup", &target.name, &detail)).await?;
-            submit_all(&hub, &archive.id, &mut pending).await;
-        }
-        Ok(ReplayReceipt {
-            hub: target.name,
-            archive: archive.id,
-            since: selector.at.map(show_time),
-            archived_through: show_time(end.at),
-            other_kinds,
-            commands: found.into_iter().map(|it| it.listed).collect(),
+            let (archive, start) = match options.failover {
+                Some(id) => Box::pin(self.failover_cut(&selector.hub, id)).await?,
+                None => self.replay_start(selector).await?,
+            };
+            if let Some(writer) = self
+                .node
+                .hubs()
+                .await?
+                .iter()
+                .find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
+            {
+                // If the upload fails, the receipt shows where the archive ends.
+                drop(Box::pin(self.create(&writer.name, Barrier::default())).await);
+            }
+            let mut timeline = Timeline::load(&archive).await?;
+            let end = timeline.cut(None).await?;
+            // An owner that never returns leaves requests beyond the last consistent cut.
+            let ends = match options.failover {
+                Some(_) => timeline.ends().await?,
+                None => end.points.iter().map(|point| point.index).collect(),
+            };
+            let (mut scan, scratch) = (Scan::new(request.clone(), archive.clone(), meter), self.scratch());
+            let work = async move || {
+                for (partition, (start, end)) in (0..).zip(start.iter().zip(ends)) {
+                    scan.read_partition(partition, *start, end, &scratch).await?;
+                }
+                Ok(scan)
+            };
+            let Scan { mut found, other_kinds, .. } = self.stores.staging(&archive, work).await?;
+            found.sort_by_key(|it| it.at);
+            for command in found.iter_mut().filter(|it| !options.again && contains(&target, &archive, it)) {
+                command.listed.outcome = ReplayOutcome::Present;
+            }
+            if !options.dry_run {
+                let mut pending: Vec<_> =
+                    found.iter_mut().filter(|it| it.listed.outcome == ReplayOutcome::Pending).collect();
+                let positions: Vec<_> = pending.iter().map(|it| it.listed.position.as_str()).collect();
+                let detail = format!(
+                    "{} commands of archive {}: {}",
+                    positions.len(),
+                    archive.id,
+                    positions.join(" ")
+                );
+                self.node.record_audit_event(by, audit_event("replay-backup", &target.name, &detail)).await?;
+                submit_all(&hub, &archive.id, &mut pending).await;
+            }
+            Ok(ReplayReceipt {
+                hub: target.name,
+                archive: archive.id,
+                since: selector.at.map(show_time),
+                archived_through: show_time(end.at),
+                other_kinds,
+                commands: found.into_iter().map(|it| it.listed).collect(),
+            })
         })
     }
 

@@ -6,6 +6,7 @@ use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
 use engine::catalog::services::ServiceAction;
 use engine::catalog::{ApplyPlan, Audited, Command, SetClusterSettings};
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::HUB_DEFAULT;
 use node::access::audit_event;
 
@@ -112,51 +113,56 @@ impl BackupService {
     }
 
     /// Starts the planned restores and imports the cluster's settings. Returns the jobs to wait for.
-    pub async fn begin_cluster_restore(
-        &self,
-        plan: &ClusterPlan,
-        by: &str,
-    ) -> Result<Vec<RestoreJob>, BackupError> {
-        let snapshot = &plan.snapshot;
-        let detail =
-            format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
-        self.node.record_audit_event(by, audit_event("restore-cluster", &snapshot.cluster, &detail)).await?;
-        let mut jobs = plan.earlier.clone();
-        for hub in &plan.hubs {
-            jobs.push(self.begin_restore(hub, by).await?);
-        }
-        let (existing, mut services) = (self.node.services().await?, snapshot.services.clone());
-        // Any other action would let a writer of the bucket run code.
-        services.retain(|it| {
-            it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name)
-        });
-        let known = self.node.credentials().await?;
-        let new = snapshot.credentials.iter().filter(|it| known.iter().all(|known| known.name != it.name));
-        let default = snapshot
-            .default_backup
-            .clone()
-            .map(|it| Command::SetBackup(SetBackup { nonce: self.stores.nonce(), ..it }));
-        let settings = Some(snapshot.settings).filter(|it| *it != SetClusterSettings::default());
-        let commands = new
-            .cloned()
-            .map(Command::CreateCredential)
-            .chain(services.into_iter().map(Command::ChangeService))
-            .chain(default)
-            .chain(settings.map(Command::SetClusterSettings));
-        let steps: Vec<_> =
-            commands.map(|it| Audited { by: by.to_owned(), command: Some(it), request: None }).collect();
-        // Each restore that finishes meanwhile changes the version that a plan must name.
-        let mut outcome = Ok(());
-        for _ in 0..=jobs.len() {
-            let version = self.node.cluster_settings().await?.version;
-            let import =
-                ApplyPlan { token: self.stores.nonce(), version, steps: steps.clone(), request: None };
-            outcome = self.node.change_catalog("", Command::ApplyPlan(import)).await.map(drop);
-            if outcome.is_ok() {
-                break;
+    pub fn begin_cluster_restore<'a>(
+        &'a self,
+        plan: &'a ClusterPlan,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, BackupError>> {
+        Box::pin(async move {
+            let snapshot = &plan.snapshot;
+            let detail =
+                format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
+            self.node
+                .record_audit_event(by, audit_event("restore-cluster", &snapshot.cluster, &detail))
+                .await?;
+            let mut jobs = plan.earlier.clone();
+            for hub in &plan.hubs {
+                jobs.push(self.begin_restore(hub, by).await?);
             }
-        }
-        Ok(outcome.map(|()| jobs)?)
+            let (existing, mut services) = (self.node.services().await?, snapshot.services.clone());
+            // Any other action would let a writer of the bucket run code.
+            services.retain(|it| {
+                it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name)
+            });
+            let known = self.node.credentials().await?;
+            let new =
+                snapshot.credentials.iter().filter(|it| known.iter().all(|known| known.name != it.name));
+            let default = snapshot
+                .default_backup
+                .clone()
+                .map(|it| Command::SetBackup(SetBackup { nonce: self.stores.nonce(), ..it }));
+            let settings = Some(snapshot.settings).filter(|it| *it != SetClusterSettings::default());
+            let commands = new
+                .cloned()
+                .map(Command::CreateCredential)
+                .chain(services.into_iter().map(Command::ChangeService))
+                .chain(default)
+                .chain(settings.map(Command::SetClusterSettings));
+            let steps: Vec<_> =
+                commands.map(|it| Audited { by: by.to_owned(), command: Some(it), request: None }).collect();
+            // Each restore that finishes meanwhile changes the version that a plan must name.
+            let mut outcome = Ok(());
+            for _ in 0..=jobs.len() {
+                let version = self.node.cluster_settings().await?.version;
+                let import =
+                    ApplyPlan { token: self.stores.nonce(), version, steps: steps.clone(), request: None };
+                outcome = self.node.change_catalog("", Command::ApplyPlan(import)).await.map(drop);
+                if outcome.is_ok() {
+                    break;
+                }
+            }
+            Ok(outcome.map(|()| jobs)?)
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use engine::catalog::backup::{Backups, Origin, RestoreJob, RestoreStage, Restore
 use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
 use engine::id::NodeId;
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::HubError;
 use node::layout::{Layout, ReplicasWanted};
 use runtime::observe::codes;
@@ -169,13 +170,15 @@ impl BackupService {
     }
 
     /// Aborts a restore that has not created its hub yet.
-    pub async fn cancel_restore(&self, id: u32, by: &str) -> Result<(), BackupError> {
-        let job = self.restore_job(id).await?;
-        if job.stage() != RestoreStage::Staging {
-            return Err(BackupError::Refused(format!("restore {id} has ended and cannot be cancelled")));
-        }
-        let why = BackupError::Recorded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
-        self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
+    pub fn cancel_restore<'a>(&'a self, id: u32, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+        Box::pin(async move {
+            let job = self.restore_job(id).await?;
+            if job.stage() != RestoreStage::Staging {
+                return Err(BackupError::Refused(format!("restore {id} has ended and cannot be cancelled")));
+            }
+            let why = BackupError::Recorded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
+            self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
+        })
     }
 }
 

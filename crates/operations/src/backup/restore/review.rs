@@ -10,6 +10,7 @@ use engine::catalog::Approval;
 use engine::catalog::backup::RestoreJob;
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
 use node::HubError;
 use runtime::observe::{codes, rfc3339};
 
@@ -57,46 +58,49 @@ impl BackupService {
     ///
     /// A relative time keeps the meaning that it had when the caller asked for approval. Otherwise repeating the
     /// command would need a new approval each time, or restore a later state than the approved one.
-    pub async fn review_hubs(
+    pub fn review_hubs(
         &self,
         request: HubsRequest,
         meter: Arc<Meter>,
-    ) -> Result<TaskOutput, BackupError> {
-        let HubsRequest { mut hubs, relative, preview, by } = request;
-        let mut notes = Vec::new();
-        if let Some(relative) = &relative {
-            let is_replaced =
-                |name: &str| hubs.iter().any(|(_, it)| matches!(it, Target::Replace(hub) if hub == name));
-            let approvals = self.replacement_approvals(&by).await?;
-            let pinned = approvals
-                .iter()
-                .filter(|it| is_replaced(&it.on))
-                .find_map(|it| pinned_time(&it.detail, relative));
-            if let Some(at) = pinned {
-                notes.push(format!(
-                    "{relative:?} still means {}, as in your request for approval.",
-                    show_time(at)
-                ));
-                hubs.iter_mut().for_each(|(selector, _)| selector.at = pinned);
+    ) -> BoxFuture<'_, Result<TaskOutput, BackupError>> {
+        Box::pin(async move {
+            let HubsRequest { mut hubs, relative, preview, by } = request;
+            let mut notes = Vec::new();
+            if let Some(relative) = &relative {
+                let is_replaced =
+                    |name: &str| hubs.iter().any(|(_, it)| matches!(it, Target::Replace(hub) if hub == name));
+                let approvals = self.replacement_approvals(&by).await?;
+                let pinned = approvals
+                    .iter()
+                    .filter(|it| is_replaced(&it.on))
+                    .find_map(|it| pinned_time(&it.detail, relative));
+                if let Some(at) = pinned {
+                    notes.push(format!(
+                        "{relative:?} still means {}, as in your request for approval.",
+                        show_time(at)
+                    ));
+                    hubs.iter_mut().for_each(|(selector, _)| selector.at = pinned);
+                }
             }
-        }
-        let (points, mut plans) = (Box::pin(self.common_points(&hubs)).await?, Vec::new());
-        for ((selector, target), point) in hubs.iter().zip(points) {
-            let mut plan = Box::pin(self.plan_restore(point, target, selector.at)).await?;
-            plan.job.requested.extend(relative.as_ref().map(|text| format!(" ({text})")));
-            plans.push(plan);
-        }
-        let mut shown = describe(&plans);
-        notes.extend(matches!(hubs[..], [(Selector { at: None, .. }, _)]).then(|| LATEST_NOTE.to_owned()));
-        shown.warnings.extend(notes);
-        if preview {
-            for (((selector, _), plan), shown) in hubs.iter().zip(&plans).zip(&mut shown.hubs) {
-                shown.preview = Some(
-                    Box::pin(self.preview(&selector.hub, plan.point.clone(), Arc::clone(&meter))).await?,
-                );
+            let (points, mut plans) = (Box::pin(self.common_points(&hubs)).await?, Vec::new());
+            for ((selector, target), point) in hubs.iter().zip(points) {
+                let mut plan = Box::pin(self.plan_restore(point, target, selector.at)).await?;
+                plan.job.requested.extend(relative.as_ref().map(|text| format!(" ({text})")));
+                plans.push(plan);
             }
-        }
-        Ok(output(shown, Prepared::Hubs(plans)))
+            let mut shown = describe(&plans);
+            notes
+                .extend(matches!(hubs[..], [(Selector { at: None, .. }, _)]).then(|| LATEST_NOTE.to_owned()));
+            shown.warnings.extend(notes);
+            if preview {
+                for (((selector, _), plan), shown) in hubs.iter().zip(&plans).zip(&mut shown.hubs) {
+                    shown.preview = Some(
+                        Box::pin(self.preview(&selector.hub, plan.point.clone(), Arc::clone(&meter))).await?,
+                    );
+                }
+            }
+            Ok(output(shown, Prepared::Hubs(plans)))
+        })
     }
 
     /// The cuts at the requested time, or else at the newest time that every hub has archived.
@@ -127,69 +131,76 @@ impl BackupService {
     }
 
     /// Plans the restore of a cluster.
-    pub async fn review_cluster(&self, request: &ClusterRequest) -> Result<TaskOutput, BackupError> {
-        let plan = self.plan_cluster_restore(request).await?;
-        let (snapshot, mut shown) = (&plan.snapshot, describe(&plan.hubs));
-        if let Some(name) =
-            request.skip.iter().find(|name| snapshot.hubs.iter().all(|hub| hub.name != **name))
-        {
-            return Err(BackupError::Refused(format!(
-                "cannot skip {name:?}: the backup has no such task hub; check its name"
-            )));
-        }
-        let credentials = if request.with_credentials {
-            "A credential that was revoked after the catalog snapshot becomes valid again."
-        } else {
-            "Credentials are not imported; create new ones, or pass --with-credentials."
-        };
-        shown.warnings.push(credentials.to_owned());
-        shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
-        shown.cluster = Some(PlannedClusterRestore {
-            id: snapshot.cluster.clone(),
-            saved_at: show_time(snapshot.at.into()),
-            credentials: snapshot.credentials.iter().map(|it| it.name.clone()).collect(),
-            resumed: plan.earlier.iter().map(|job| job.hub.name.clone()).collect(),
-            left_out: plan.left_out.iter().cloned().collect(),
-        });
-        Ok(output(shown, Prepared::Cluster(Box::new(plan))))
+    pub fn review_cluster<'a>(
+        &'a self,
+        request: &'a ClusterRequest,
+    ) -> BoxFuture<'a, Result<TaskOutput, BackupError>> {
+        Box::pin(async move {
+            let plan = self.plan_cluster_restore(request).await?;
+            let (snapshot, mut shown) = (&plan.snapshot, describe(&plan.hubs));
+            if let Some(name) =
+                request.skip.iter().find(|name| snapshot.hubs.iter().all(|hub| hub.name != **name))
+            {
+                return Err(BackupError::Refused(format!(
+                    "cannot skip {name:?}: the backup has no such task hub; check its name"
+                )));
+            }
+            let credentials = if request.with_credentials {
+                "A credential that was revoked after the catalog snapshot becomes valid again."
+            } else {
+                "Credentials are not imported; create new ones, or pass --with-credentials."
+            };
+            shown.warnings.push(credentials.to_owned());
+            shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
+            shown.cluster = Some(PlannedClusterRestore {
+                id: snapshot.cluster.clone(),
+                saved_at: show_time(snapshot.at.into()),
+                credentials: snapshot.credentials.iter().map(|it| it.name.clone()).collect(),
+                resumed: plan.earlier.iter().map(|job| job.hub.name.clone()).collect(),
+                left_out: plan.left_out.iter().cloned().collect(),
+            });
+            Ok(output(shown, Prepared::Cluster(Box::new(plan))))
+        })
     }
 
     /// Starts reviewed restores of hubs. Repeating the call returns the same jobs.
     ///
     /// None starts while another lacks its approval, so that the command can be repeated as a whole.
-    pub async fn begin_restores(
-        &self,
-        plans: &[RestorePlan],
-        by: &str,
-    ) -> Result<Vec<RestoreJob>, BackupError> {
-        let mut jobs = self.node.backups().await?.restores;
-        jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
-        let (needs_approval, approvals) =
-            (self.node.cluster_settings().await?.needs_approval, self.replacement_approvals(by).await?);
-        let is_cleared = |plan: &&RestorePlan| {
-            let (_, on, detail) = plan.job.audit_text();
-            let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
-            !needs_approval || plan.job.replaces == 0 || approvals.iter().any(covers)
-        };
-        let (cleared, unapproved): (Vec<_>, Vec<_>) = plans
-            .iter()
-            .filter(|plan| jobs.iter().all(|job| job.hub.key != plan.job.hub.key))
-            .partition(is_cleared);
-        // The catalog records a request for approval when it refuses a restore.
-        let mut refusal = None;
-        for plan in unapproved {
-            match self.begin_restore(plan, by).await {
-                Ok(job) => jobs.push(job),
-                Err(error) => refusal = Some(error),
+    pub fn begin_restores<'a>(
+        &'a self,
+        plans: &'a [RestorePlan],
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, BackupError>> {
+        Box::pin(async move {
+            let mut jobs = self.node.backups().await?.restores;
+            jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
+            let (needs_approval, approvals) =
+                (self.node.cluster_settings().await?.needs_approval, self.replacement_approvals(by).await?);
+            let is_cleared = |plan: &&RestorePlan| {
+                let (_, on, detail) = plan.job.audit_text();
+                let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
+                !needs_approval || plan.job.replaces == 0 || approvals.iter().any(covers)
+            };
+            let (cleared, unapproved): (Vec<_>, Vec<_>) = plans
+                .iter()
+                .filter(|plan| jobs.iter().all(|job| job.hub.key != plan.job.hub.key))
+                .partition(is_cleared);
+            // The catalog records a request for approval when it refuses a restore.
+            let mut refusal = None;
+            for plan in unapproved {
+                match self.begin_restore(plan, by).await {
+                    Ok(job) => jobs.push(job),
+                    Err(error) => refusal = Some(error),
+                }
             }
-        }
-        if let Some(error) = refusal {
-            return Err(after_starting(&jobs, error));
-        }
-        for plan in cleared {
-            jobs.push(self.begin_restore(plan, by).await.map_err(|error| after_starting(&jobs, error))?);
-        }
-        Ok(jobs)
+            if let Some(error) = refusal {
+                return Err(after_starting(&jobs, error));
+            }
+            for plan in cleared {
+                jobs.push(self.begin_restore(plan, by).await.map_err(|error| after_starting(&jobs, error))?);
+            }
+            Ok(jobs)
+        })
     }
 
     async fn replacement_approvals(&self, by: &str) -> Result<Vec<Approval>, HubError> {
