@@ -19,10 +19,10 @@ use partition::maintenance::{MaintenanceStatus, Signals};
 use partition::messages::Unavailable;
 use procedures::uploader::{Host, Uploader};
 use runtime::observe::codes::{self, Code};
+use runtime::tasks::propagate_panic;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::blocking::resume_panic;
 use super::events::FeedReporter;
 use super::{BackupError, BackupService, off_runtime};
 
@@ -103,7 +103,7 @@ impl Leader {
         loop {
             tokio::select! {
                 biased;
-                Some(ended) = snapshots.join_next() => uploader.finished = resume_panic(ended),
+                Some(ended) = snapshots.join_next() => uploader.finished = propagate_panic(ended),
                 _ = ticks.tick() => {}
                 Ok(()) = signals.changed() => {}
             }

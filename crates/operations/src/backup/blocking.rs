@@ -1,7 +1,7 @@
 //! Runs blocking work outside the async runtime, and passes its panics on to the supervised task that waits for it.
 
+use runtime::tasks::propagate_panic;
 use tokio::sync::oneshot;
-use tokio::task::JoinError;
 
 /// Runs a future that blocks on the disk on a thread of its own. Dropping the result cancels it at its next await.
 pub(crate) async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T + Send + 'static) -> T {
@@ -16,20 +16,11 @@ pub(crate) async fn off_runtime<T: Send + 'static>(work: impl AsyncFnOnce() -> T
             }
         })
     });
-    let outcome = resume_panic(thread.await).flatten();
+    let outcome = propagate_panic(thread.await).flatten();
     match outcome {
         Some(outcome) => outcome,
         // The runtime is shutting down, and is about to drop the caller too.
         None => std::future::pending().await,
-    }
-}
-
-/// A task's output, or `None` if it was cancelled. If it has panicked, so does the caller.
-pub(super) fn resume_panic<T>(joined: Result<T, JoinError>) -> Option<T> {
-    match joined.map_err(JoinError::try_into_panic) {
-        Ok(output) => Some(output),
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        Err(Err(_cancelled)) => None,
     }
 }
 

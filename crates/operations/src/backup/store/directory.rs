@@ -20,12 +20,12 @@ use std::time::Duration;
 use archive::{Error, FOLDERS, Listed, Store};
 use bytes::Bytes;
 use runtime::observe::codes;
+use runtime::tasks::propagate_panic;
 use rustix::fs::{self, AtFlags, CWD, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::Client;
 use super::limiter::RequestLimiter;
-use crate::backup::blocking::resume_panic;
 
 /// A store has one of these folders. In 0.1.0 it has only the second until a hub is backed up.
 const MARKERS: [&str; 2] = ["archives", "probes"];
@@ -64,7 +64,7 @@ impl Directory {
         let (path, escaped) = (Arc::clone(&self.path), object_store::path::Path::from(object));
         let request = async {
             let outcome = tokio::task::spawn_blocking(move || work(&path, escaped.as_ref())).await;
-            resume_panic(outcome)
+            propagate_panic(outcome)
                 .unwrap_or_else(|| Err(io::Error::other("the node is stopping")))
                 .map_err(|error| classify(&self.path.join(object), &error))
         };
