@@ -8,7 +8,7 @@ use archive::{Archive, Bucket};
 use engine::catalog::{Command, HubView, Reply};
 use engine::id::{Lineage, NodeId};
 use engine::serving::Group;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 use partition::messages::Unavailable;
 use platform::Disk;
 
@@ -34,10 +34,27 @@ pub trait Host {
         &self,
         group: Group,
         source: Option<Archive>,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
+        work: Work<T>,
     ) -> Result<T, BackupError>;
     /// Waits on the monotonic clock.
     async fn sleep(&self, duration: Duration);
+}
+
+/// Blocking work. It can move to another thread until it starts.
+#[expect(missing_debug_implementations, reason = "it holds only a closure")]
+pub struct Work<T>(Box<dyn FnOnce() -> Running<T> + Send>);
+
+type Running<T> = LocalBoxFuture<'static, Result<T, BackupError>>;
+
+impl<T: 'static> Work<T> {
+    pub(crate) fn new(work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static) -> Self {
+        Self(Box::new(move || Box::pin(work())))
+    }
+
+    /// Starts it on this thread.
+    pub fn run(self) -> Running<T> {
+        (self.0)()
+    }
 }
 
 /// The outcome of one round of a job on one node.

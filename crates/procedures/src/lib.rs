@@ -13,4 +13,4 @@ pub mod restore;
 pub mod uploader;
 
 pub use error::BackupError;
-pub use host::{Host, Progress};
+pub use host::{Host, Progress, Work};

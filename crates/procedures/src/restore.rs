@@ -19,7 +19,7 @@ use platform::Disk;
 use runtime::observe::codes;
 
 use crate::host::{staged_files, unless};
-use crate::{BackupError, Host, Progress};
+use crate::{BackupError, Host, Progress, Work};
 
 /// Staging starts over after a store outage, until this attempt has failed.
 const ATTEMPTS_MAX: u64 = 3;
@@ -137,7 +137,7 @@ async fn stage(
     }
     let (source, disk, paths) = (archive.clone(), host.disk(), paths(host, job));
     let work = async move || Ok(found_hub((&source, &origin.cut), (&disk, &paths), &meter, adopted).await?);
-    let founding = host.write_staged(first_group(job), Some(archive), work).await?;
+    let founding = host.write_staged(first_group(job), Some(archive), Work::new(work)).await?;
     if needs_fence {
         Box::pin(host.fence_replaced(job)).await?;
     }
@@ -153,7 +153,7 @@ async fn remove_staged(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), 
         }
         Ok(())
     };
-    host.write_staged(first_group(job), None, work).await
+    host.write_staged(first_group(job), None, Work::new(work)).await
 }
 
 async fn close(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), BackupError> {

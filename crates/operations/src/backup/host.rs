@@ -10,7 +10,7 @@ use engine::id::{Lineage, NodeId};
 use engine::serving::Group;
 use node::Node;
 use partition::messages::Unavailable;
-use procedures::Host;
+use procedures::{Host, Work};
 
 use super::{BackupError, ObjectStores, off_runtime};
 
@@ -51,13 +51,13 @@ impl Host for JobHost {
         &self,
         group: Group,
         source: Option<Archive>,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
+        work: Work<T>,
     ) -> Result<T, BackupError> {
         // The thread holds the lock, because it may outlive a round that was cancelled or has panicked.
         let writing = self.stores.staging_lock(group).lock_owned().await;
         let work = async move || {
             let _writing = writing;
-            work().await
+            work.run().await
         };
         match source {
             Some(archive) => self.stores.staging(&archive, work).await,

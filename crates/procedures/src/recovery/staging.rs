@@ -20,7 +20,7 @@ use storage::tables::snapshot;
 
 use super::{RecoveryHost, blocked};
 use crate::host::{staged_files, unless};
-use crate::{BackupError, Host};
+use crate::{BackupError, Host, Work};
 
 /// After this long the store counts as unavailable, so that its outage does not prevent a recovery.
 const ARCHIVE_WAIT: Duration = Duration::from_secs(20);
@@ -98,7 +98,7 @@ pub(super) async fn stage(
             drop(StagedTable::open(&files.disk, &path)?);
             Ok(CursorReport { partition, ..CursorReport::default() })
         };
-        return host.write_staged(group, None, work).await;
+        return host.write_staged(group, None, Work::new(work)).await;
     }
     if !part.selected.from_archive {
         let work = async move || {
@@ -111,7 +111,7 @@ pub(super) async fn stage(
             let (mut table, own) = (StagedTable::open(&files.disk, &path)?, files.log().map_err(blocked)?);
             Ok(recovery::replay_tail(&mut table, &part, (&own, &tail))?)
         };
-        return host.write_staged(group, None, work).await;
+        return host.write_staged(group, None, Work::new(work)).await;
     }
     let (archive, _) = host.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
     let source = archive.clone();
@@ -125,7 +125,7 @@ pub(super) async fn stage(
             Source::open(&source, partition, point, &meter).await?.stage(&files.disk, &path).await?;
         Ok(recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail))?)
     };
-    host.write_staged(group, Some(archive), work).await
+    host.write_staged(group, Some(archive), Work::new(work)).await
 }
 
 /// Starts the new lineage in the staged table. If a crash has left that in another state, it is staged again.
@@ -137,11 +137,13 @@ pub(super) async fn adopt(
     let attempt = || {
         let (disk, (staged, ready)) = (seal_files(host, job, part).disk, paths(host, job, part));
         let (job, part) = (job.clone(), part.clone());
-        host.write_staged(group(&job, &part), None, async move || {
+        let group = group(&job, &part);
+        let work = async move || {
             let adopted = recovery::adopt(StagedTable::open(&disk, &staged)?, &job, &part)?;
             snapshot::install(&*disk, &staged, &ready).map_err(Error::from)?;
             Ok(adopted)
-        })
+        };
+        host.write_staged(group, None, Work::new(work))
     };
     if let Ok(adopted) = attempt().await {
         return Ok(adopted);

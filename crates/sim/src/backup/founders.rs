@@ -14,7 +14,7 @@ use partition::messages::Unavailable;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use procedures::restore::{self, RestoreHost};
-use procedures::{BackupError, Host};
+use procedures::{BackupError, Host, Work};
 
 use super::catalog::{Catalog, FOUNDERS};
 use super::tasks::{Run, unless};
@@ -87,10 +87,10 @@ impl Host for Founder<'_> {
         &self,
         (hub, _): Group,
         source: Option<Archive>,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
+        work: Work<T>,
     ) -> Result<T, BackupError> {
         self.run.reach_if("restore moved to another founder", source.is_some() && self.node != FOUNDERS[0]);
-        let outcome = Box::pin(work()).await;
+        let outcome = work.run().await;
         // If the job has ended on another node, retention may have deleted its objects.
         let is_pinned = self.catalog.job().is_some_and(|job| job.id == hub.0 && job.is_running());
         if let Err(error) = &outcome

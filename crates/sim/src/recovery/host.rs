@@ -16,7 +16,7 @@ use node::cluster::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use partition::query;
 use procedures::recovery::RecoveryHost;
-use procedures::{BackupError, Host};
+use procedures::{BackupError, Host, Work};
 
 use super::cluster::{Cluster, index_of};
 use super::founding::{after_power_cut, check_staged};
@@ -74,13 +74,13 @@ impl Host for SimHost<'_> {
         &self,
         (_, partition): Group,
         _source: Option<Archive>,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
+        work: Work<T>,
     ) -> Result<T, BackupError> {
         let (run, is_staging) = (self.cluster.run, self.job.stage() == RecoveryStage::Staging);
         let (ios, mark) =
             if is_staging { (150, "crash while staging") } else { (50, "crash while adopting") };
         self.local().risk_crash(ios);
-        let outcome = Box::pin(work()).await;
+        let outcome = work.run().await;
         let has_crashed = self.local().disk.is_halted();
         run.reach_if(mark, has_crashed);
         if let Some(part) = self.job.partition(partition.0).filter(|_| is_staging && !has_crashed) {
