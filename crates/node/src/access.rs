@@ -22,7 +22,7 @@ pub fn audit_event(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
         let kept = text.chars().take(TEXT_CHARS_MAX - hash.len() - 2);
         kept.chain("… ".chars()).chain(hash.chars()).collect()
     };
-    RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail) }
+    RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail), refused_by_lock: false }
 }
 
 /// The error code of a refusal that can apply to any catalog change.
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn overlong_fields_can_still_be_audited() {
-        let RecordAuditEvent { verb, on, detail } =
+        let RecordAuditEvent { verb, on, detail, .. } =
             audit_event("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);

@@ -50,6 +50,7 @@ fn layout(holders: &[u64]) -> Layout {
         limits: Default::default(),
         recovery: None,
         volatile: false,
+        drill: 0,
         backup: Default::default(),
         origin: None,
     };

@@ -11,20 +11,11 @@
 //! The steps are recorded in the audit log. `server` decides who may approve.
 
 use crate::catalog::rows::{self, approval_key};
-use crate::catalog::{Command, Refusal, SetClusterSettings, State};
+use crate::catalog::{RecordAuditEvent, Refusal, State};
 use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// Operations outside the catalog that are irreversible or remove the isolation between two sites.
-const GRAVE: [&str; 6] = [
-    "fail-over-link",
-    "force-delete-link",
-    "purge",
-    "force-lease",
-    "let-every-site-work",
-    super::recovery::APPROVAL_VERB,
-];
 /// Seconds until an approval request expires.
 pub const APPROVAL_SECONDS: u64 = 15 * 60;
 /// Maximum pending approvals.
@@ -73,39 +64,11 @@ pub struct Approval {
 
 impl Row for Approval {}
 
-/// Whether a command is subject to two-person approval. Disabling the rule is, too.
-fn is_grave(command: &Command) -> bool {
-    if let Command::RecordAuditEvent(note) = command {
-        return GRAVE.contains(&&*note.verb);
-    }
-    // An automatic recovery needs no approval, so enabling it does.
-    if let Command::SetRecoveryPolicy(command) = command {
-        return command.policy.quorum_loss_wait.is_some();
-    }
-    if let Command::ChangeDrills(change) = command {
-        return matches!(&change.step, Some(super::drills::DrillStep::StartFault(fault)) if fault.loses_data);
-    }
-    if let Command::BeginRestore(job) = command {
-        return job.replaces != 0;
-    }
-    matches!(
-        command,
-        Command::RemoveHub(_) | Command::SetClusterSettings(SetClusterSettings { needs_approval: false, .. })
-    )
-}
-
 impl State<'_> {
-    /// Whether the caller may proceed. If not, opens an approval request.
-    pub(super) fn is_approved(
-        &mut self,
-        by: &str,
-        command: &Command,
-        (verb, on, detail): (&str, &str, &str),
-    ) -> Loaded<bool> {
-        if !self.cluster_settings().needs_approval || !is_grave(command) || self.is_scratch(on)? {
-            return Ok(true);
-        }
-        let (mut waiting, mut his, mut on_it, mut found) = (0, 0, 0, None);
+    /// Uses up the caller's approval of this operation. Without one, opens a request and returns `false`.
+    pub(super) fn take_approval(&mut self, by: &str, event: &RecordAuditEvent) -> Loaded<bool> {
+        let (verb, on, detail) = (&*event.verb, &*event.on, &*event.detail);
+        let (mut waiting, mut by_caller, mut on_target, mut found) = (0, 0, 0, None);
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if Timestamp::from(row.expires) <= self.at {
@@ -113,8 +76,8 @@ impl State<'_> {
                 continue;
             }
             waiting += 1;
-            his += usize::from(row.by == by && row.approved_by.is_empty());
-            on_it += usize::from(row.on == on && self.cluster_settings().edition() >= PERSONAL_SINCE);
+            by_caller += usize::from(row.by == by && row.approved_by.is_empty());
+            on_target += usize::from(row.on == on && self.cluster_settings().edition() >= PERSONAL_SINCE);
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
             }
@@ -124,7 +87,10 @@ impl State<'_> {
                 self.tx.remove(key)?;
                 return Ok(true);
             }
-            None if waiting < APPROVALS_MAX && his < APPROVALS_OF_ONE_MAX && on_it < APPROVALS_ON_ONE_MAX => {
+            None if waiting < APPROVALS_MAX
+                && by_caller < APPROVALS_OF_ONE_MAX
+                && on_target < APPROVALS_ON_ONE_MAX =>
+            {
                 self.meta.approvals += 1;
                 let row = Approval {
                     number: self.meta.approvals,

@@ -10,16 +10,14 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::catalog::rows::{self, AuditEventRow, CatalogRow, audit_event_key, meta_key};
-use crate::catalog::{
-    BreakLock, Command, CreateCredential, Lock, NodeState, Refusal, Reply, State, is_node_name,
-};
+use crate::catalog::{Command, Refusal, Reply, State, is_node_name};
 use crate::mutants;
 use crate::partition::command::RequestId;
-use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
+use crate::rows::{KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
 /// Size limit of an audit event's target and detail.
-const TEXT_BYTES_MAX: usize = 4_096;
+pub(super) const TEXT_BYTES_MAX: usize = 4_096;
 /// Size limit of a command's description: twice the longest list of task hubs.
 const DETAIL_BYTES_MAX: usize = 8 << 10;
 
@@ -52,6 +50,9 @@ pub struct RecordAuditEvent {
     /// The operation's parameters.
     #[prost(string, tag = "3")]
     pub detail: String,
+    /// The receiving node has refused the operation because of the change lock. From edition 6 on.
+    #[prost(bool, tag = "4")]
+    pub refused_by_lock: bool,
 }
 
 /// The outcome of an audited operation. Numbers are never reused.
@@ -141,7 +142,7 @@ impl fmt::Display for Broken {
 impl std::error::Error for Broken {}
 
 impl Link {
-    /// Verifies that `deed` is the unmodified next event, and returns its position.
+    /// Verifies that `audit_event` is the unmodified next event, and returns its position.
     pub fn follow(&self, audit_event: &AuditEventView) -> Result<Self, Broken> {
         let next = Self { number: self.number + 1, hash: hash(&self.hash, audit_event) };
         let is_next = audit_event.number == next.number && audit_event.hash == next.hash;
@@ -164,37 +165,19 @@ fn hash(before: &[u8], audit_event: &AuditEventView) -> Bytes {
     Bytes::copy_from_slice(&hasher.finalize())
 }
 
+impl Audited {
+    /// Its audit event, or `None` if it has none or the event is too large to keep permanently.
+    pub(super) fn event(&self) -> Option<RecordAuditEvent> {
+        let event = self.command.as_ref()?.policy().audit?;
+        let fits = event.on.len() <= TEXT_BYTES_MAX && event.detail.len() <= DETAIL_BYTES_MAX;
+        (fits && is_node_name(&self.by)).then_some(event)
+    }
+}
+
 impl State<'_> {
-    /// Executes a command and appends its audit event.
-    pub(super) fn audited(&mut self, audited: &Audited) -> Loaded<Reply> {
-        let Some(command) = &audited.command else { return Ok(Reply::Refused(Refusal::Invalid)) };
-        // Refused commands are also recorded permanently.
-        let fits = |(_, on, detail): &(String, String, String)| {
-            is_node_name(&audited.by) && on.len() <= TEXT_BYTES_MAX && detail.len() <= DETAIL_BYTES_MAX
-        };
-        let Some((verb, on, mut detail)) = audit_event(command).filter(fits) else {
-            return Ok(Reply::Refused(Refusal::Invalid));
-        };
-        let nodes = self.meta.nodes;
-        let reply = if let Command::Approve(approve) = command {
-            match self.approve(&audited.by, approve.number)? {
-                Ok(approved) => {
-                    detail = format!("{} {} by {}", approved.verb, approved.on, approved.by);
-                    Reply::Noted
-                }
-                Err(refusal) => Reply::Refused(refusal),
-            }
-        } else if self.is_approved(&audited.by, command, (&verb, &on, &detail))? {
-            self.carry_out(command)?
-        } else {
-            Reply::Refused(Refusal::NeedsApproval)
-        };
-        // A join token's holder may retry freely, and only this code knows which attempt added the
-        // node.
-        if matches!(command, Command::RegisterNode(_)) && self.meta.nodes == nodes {
-            return Ok(reply);
-        }
-        let outcome = match &reply {
+    pub(super) fn append_audit_event(&mut self, by: &str, event: RecordAuditEvent, reply: &Reply) {
+        let RecordAuditEvent { verb, on, detail, refused_by_lock: _ } = event;
+        let outcome = match reply {
             Reply::Refused(Refusal::NeedsApproval) => Outcome::Asked,
             Reply::Refused(_) => Outcome::Refused,
             Reply::Unchanged(_) => Outcome::Unchanged,
@@ -207,118 +190,13 @@ impl State<'_> {
         };
         let number = self.meta.audit_events + 1;
         let at = Timestamp::new(self.at.seconds(), self.at.nanos() / 1_000 * 1_000);
-        let (by, hash) = (audited.by.clone(), Bytes::new());
+        let (by, hash) = (by.to_owned(), Bytes::new());
         let mut audit_event = AuditEventView { number, at, by, verb, on, detail, outcome, hash };
         let forgets = mutants::active(mutants::AUDIT_EVENT_NOT_CHAINED);
         audit_event.hash = self::hash(if forgets { &[] } else { &self.meta.audit_hash }, &audit_event);
         self.tx.insert(audit_event_key(number), &AuditEventRow::from(&audit_event));
         self.meta.audit_events = number;
         self.meta.audit_hash = audit_event.hash;
-        Ok(reply)
-    }
-}
-
-/// A command's audit verb, target and detail, or `None` if it cannot be audited. These strings are
-/// hashed into stored rows and must never change.
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
-pub(super) fn audit_event(command: &Command) -> Option<(String, String, String)> {
-    let plain = |verb: &str, on: &str| Some((verb.to_owned(), on.to_owned(), String::new()));
-    match command {
-        Command::CreateHub(command) => plain("create-hub", &command.name),
-        Command::DeleteHub(command) => plain("delete-hub", &command.name),
-        Command::UndeleteHub(command) => plain("undelete-hub", &command.name),
-        Command::RemoveHub(command) => plain("remove-hub", &command.name),
-        Command::RegisterNode(command) if command.replaces != 0 => Some((
-            "rejoin-node".to_owned(),
-            command.name.clone(),
-            format!("replaces node {}", command.replaces),
-        )),
-        Command::RegisterNode(command) => plain("register-node", &command.name),
-        Command::SetNodeState(command) if command.state == NodeState::Draining as i32 => {
-            plain("drain-node", &command.node.to_string())
-        }
-        Command::SetNodeState(command) => plain("resume-node", &command.node.to_string()),
-        Command::RemoveNode(command) => plain("remove-node", &command.node.to_string()),
-        Command::PlaceReplicas(command) => {
-            let on = format!("{}/{}", command.hub, command.partition);
-            Some(("place-replicas".to_owned(), on, listed(&command.nodes)))
-        }
-        Command::SetPlacementPolicy(command) => {
-            Some(("set-placement".to_owned(), command.name.clone(), command.policy.to_string()))
-        }
-        Command::ChangeService(command) => Some(command.audit_text()),
-        Command::SetLimits(command) => Some(command.audit_text()),
-        Command::SetRecoveryPolicy(it) => {
-            Some(("set-recovery-policy".to_owned(), it.hub.clone(), it.policy.to_string()))
-        }
-        Command::SetReplication(command) => {
-            Some(("set-replication".to_owned(), command.name.clone(), command.to_string()))
-        }
-        Command::SetNodeCapacity(command) => {
-            let mut detail = listed(command.capacity.as_slice());
-            detail.extend((command.reserve > 0).then(|| format!(" reserve {}", command.reserve)));
-            Some(("set-capacity".to_owned(), command.node.to_string(), detail))
-        }
-        Command::MoveLease(command) => {
-            let app = command.app.as_ref().map_or_else(String::new, |app| format!("/{app}"));
-            Some(("move-lease".to_owned(), command.hub.to_string(), format!("{}{app}", command.to)))
-        }
-        Command::GrantLease(command) => {
-            Some(("grant-lease".to_owned(), command.hub.to_string(), command.to.clone()))
-        }
-        Command::SetLeasePolicy(command) => plain("set-lease-policy", &command.hub.to_string()),
-        Command::NoteOwner(command) => {
-            let detail = if command.is_gone { "gone" } else { "back" };
-            Some(("note-owner".to_owned(), command.hub.to_string(), detail.to_owned()))
-        }
-        Command::NoteReturn(command) => {
-            let verb = if command.is_approved { "approve-return" } else { "propose-return" };
-            plain(verb, &command.hub.to_string())
-        }
-        Command::CreateCredential(command) => {
-            Some(("create-credential".to_owned(), command.name.clone(), granted(command)))
-        }
-        Command::RemoveCredential(command) => plain("remove-credential", &command.name),
-        Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail }) => {
-            let fits = is_node_name(verb) && on.len() <= TEXT_BYTES_MAX && detail.len() <= TEXT_BYTES_MAX;
-            fits.then(|| (verb.clone(), on.clone(), detail.clone()))
-        }
-        Command::SetClusterSettings(command) => {
-            let (is_locked, needs_approval) = (command.lock() == Lock::Locked, command.needs_approval);
-            let detail = format!("locked {is_locked} second person {needs_approval}");
-            Some(("set-charter".to_owned(), "cluster".to_owned(), detail))
-        }
-        Command::BreakLock(BreakLock { reason }) => {
-            let fits = !reason.is_empty() && reason.len() <= TEXT_BYTES_MAX;
-            fits.then(|| ("break-lock".to_owned(), "cluster".to_owned(), reason.clone()))
-        }
-        Command::BeginUpgrade(command) => Some(command.audit_text()),
-        Command::UpdateUpgrade(it) => {
-            Some(("update-upgrade".to_owned(), it.id.to_string(), it.summary.clone()))
-        }
-        Command::ChangeDrills(command) => command.step.as_ref()?.audit_text(),
-        Command::SetBackup(command) => Some(command.audit_text()),
-        Command::ChangeLink(command) => command.audit_text(),
-        Command::BeginRestore(job) => Some(job.audit_text()),
-        Command::UpdateRestore(update) => update.audit_text(),
-        Command::BeginRecovery(job) => {
-            Some(("begin-recovery".to_owned(), job.name.clone(), format!("plan {}", job.plan)))
-        }
-        Command::UpdateRecovery(update) => update.audit_text(),
-        Command::Approve(approve) => plain("approve", &approve.number.to_string()),
-        // Receipt additions and edition raises are automatic, and plan steps are audited
-        // individually. Health reports arrive every few seconds and affect only verdicts.
-        Command::Audited(_)
-        | Command::AssignService(_)
-        | Command::ReportHealth(_)
-        | Command::WithdrawReport(_)
-        | Command::RaiseFences(_)
-        | Command::NoteSeedSet(_)
-        | Command::NoteWorker(_)
-        | Command::RaiseUnlessHeld(_)
-        | Command::RaiseEdition(_)
-        | Command::ApplyPlan(_)
-        | Command::RecordUnknownWrites(_) => None,
     }
 }
 
@@ -340,16 +218,6 @@ impl AuditEventView {
             _ => None,
         }
     }
-}
-
-fn listed(items: &[impl ToString]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
-fn granted(command: &CreateCredential) -> String {
-    let hubs = if command.hubs.is_empty() { "*".to_owned() } else { listed(&command.hubs) };
-    let app = if command.app.is_empty() { String::new() } else { format!(" app {}", command.app) };
-    format!("roles {} hubs {hubs}{app}", listed(&command.roles))
 }
 
 /// Returns the events after number `after`, and the end of the log.

@@ -2,11 +2,14 @@
 //!
 //! Nodes never act on a fault's record, so a restart or a recovered catalog cannot inject it again. A drill's record is
 //! a lease on its scratch hubs: once the drill has ended or stopped renewing, the catalog leader removes them.
+//!
+//! A drill reserves one unused hub name for its caller. A hub created under that name stores the drill's id, and keeps
+//! it when a restore or a switchover renames it.
 
 use std::time::Duration;
 
 use crate::catalog::rows::{self, HubRow};
-use crate::catalog::{Command, Refusal, Reply, State};
+use crate::catalog::{AdminOp, AuditText, Command, HubView, POLICY_SINCE, Refusal, Reply, State};
 use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
@@ -148,6 +151,9 @@ pub struct Drill {
     /// Whether its faults have ended and its scratch hubs are gone.
     #[prost(bool, tag = "10")]
     pub is_cleaned: bool,
+    /// The edition in which it began. 0 before edition 6, whose hubs store no owner. Set by the catalog.
+    #[prost(uint32, tag = "11")]
+    pub edition: u32,
 }
 
 /// The part of a drill that its client updates.
@@ -178,10 +184,25 @@ impl Drill {
         self.is_running() && now.since(self.updated.into()).as_secs() >= self.timeout_seconds
     }
 
-    /// Whether `hub` is its scratch hub, or a copy that a restore or a switchover has renamed.
-    pub fn owns(&self, hub: &str) -> bool {
-        let suffix = hub.strip_prefix(self.hub.as_str());
-        !self.is_cleaned && suffix.is_some_and(|it| it.is_empty() || it.starts_with('-'))
+    /// Whether its cleanup removes this hub.
+    pub fn owns(&self, hub: &HubView) -> bool {
+        if self.edition >= POLICY_SINCE {
+            return hub.drill == self.id;
+        }
+        let is_renamed = |rest: &str| {
+            hub.deleted.is_some() && ["-replaced-", "-retired-"].iter().any(|it| rest.starts_with(it))
+        };
+        hub.name.strip_prefix(&self.hub).is_some_and(|rest| rest.is_empty() || is_renamed(rest))
+    }
+
+    /// Whether it lifts the guards from a hub name. `owner` is the [`HubView::drill`] of the hub with that name.
+    fn exempts(&self, name: &str, owner: Option<u64>) -> bool {
+        let is_scratch = if self.edition >= POLICY_SINCE {
+            owner.map_or(name == self.hub, |owner| owner == self.id)
+        } else {
+            name.strip_prefix(&self.hub).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        };
+        is_scratch && !self.is_cleaned
     }
 }
 
@@ -197,9 +218,10 @@ impl Drills {
         self.faults.last().map_or(1, |it| it.id + 1)
     }
 
-    /// Whether a drill owns this hub.
-    pub fn is_scratch(&self, hub: &str) -> bool {
-        self.drills.iter().any(|it| it.owns(hub))
+    /// Whether a drill owns the hub of this name among `hubs`, or has reserved the name.
+    pub fn is_scratch(&self, name: &str, hubs: &[HubView]) -> bool {
+        let owner = hubs.iter().find(|it| it.name == name).map(|it| it.drill);
+        self.drills.iter().any(|it| it.exempts(name, owner))
     }
 
     /// The latest drill of a kind that is in this state.
@@ -297,15 +319,16 @@ impl From<DrillStep> for Command {
 }
 
 impl DrillStep {
-    /// Verb, object and detail of the audit event, if it has one. They are hashed into the audit chain.
-    pub fn audit_text(&self) -> Option<(String, String, String)> {
-        let (verb, on, detail) = match self {
-            Self::StartFault(Fault { kind, target, hub, seconds, .. }) => {
+    /// Operation, target and detail of the audit event, if it has one. They are hashed into the audit chain.
+    pub fn audit_text(&self) -> Option<AuditText> {
+        let (operation, on, detail) = match self {
+            Self::StartFault(Fault { kind, target, hub, seconds, loses_data, .. }) => {
+                let operation = if *loses_data { AdminOp::StartDataLoss } else { AdminOp::StartFault };
                 let on = if hub.is_empty() { "cluster".to_owned() } else { hub.clone() };
-                ("start-fault", on, format!("{kind} of {target} for {seconds}s"))
+                (operation, on, format!("{kind} of {target} for {seconds}s"))
             }
-            Self::StopFault(stop) => ("stop-fault", stop.id.to_string(), stop.error.clone()),
-            Self::Begin(drill) => ("begin-drill", drill.hub.clone(), drill.kind.clone()),
+            Self::StopFault(stop) => (AdminOp::StopFault, stop.id.to_string(), stop.error.clone()),
+            Self::Begin(drill) => (AdminOp::BeginDrill, drill.hub.clone(), drill.kind.clone()),
             Self::Update(update) => {
                 let verdict = match update.progress.state() {
                     DrillState::Running => return None,
@@ -313,12 +336,12 @@ impl DrillStep {
                     DrillState::Failed => "failed",
                     DrillState::Aborted => "aborted",
                 };
-                ("end-drill", update.id.to_string(), verdict.to_owned())
+                (AdminOp::EndDrill, update.id.to_string(), verdict.to_owned())
             }
-            Self::Abandon(id) => ("end-drill", id.to_string(), "abandoned".to_owned()),
+            Self::Abandon(id) => (AdminOp::EndDrill, id.to_string(), "abandoned".to_owned()),
             Self::Cleaned(_) => return None,
         };
-        Some((verb.to_owned(), on, detail))
+        Some((operation, on, detail))
     }
 }
 
@@ -363,8 +386,16 @@ impl State<'_> {
 
     fn begin_drill(&mut self, all: &mut Drills, drill: &Drill) -> Loaded<Result<(), Refusal>> {
         // Otherwise a drill could claim an existing hub, and have it removed without approval.
-        let hubs = self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
-        let is_taken = hubs.iter().any(|(_, bytes)| drill.owns(&decode::<HubRow>(bytes).name));
+        let (edition, is_taken) = if self.has_edition(POLICY_SINCE) {
+            let name = &drill.hub;
+            (
+                self.cluster_settings().edition(),
+                self.row(name)?.is_some() || self.is_linked(name)? || self.is_restoring(name)?,
+            )
+        } else {
+            let hubs = self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
+            (0, hubs.iter().any(|(_, bytes)| drill.exempts(&decode::<HubRow>(bytes).name, None)))
+        };
         if is_taken
             || !is_scratch_name(&drill.hub)
             || all.drills.iter().any(|it| it.is_running() || it.hub == drill.hub)
@@ -381,30 +412,38 @@ impl State<'_> {
         }
         all.drills.retain(|it| !obsolete.contains(&it.id));
         let id = all.drills.last().map_or(1, |it| it.id + 1);
-        all.drills.push(Drill { id, started: self.at.into(), updated: self.at.into(), ..drill.clone() });
+        all.drills.push(Drill {
+            id,
+            edition,
+            started: self.at.into(),
+            updated: self.at.into(),
+            ..drill.clone()
+        });
         Ok(Ok(()))
     }
 
-    /// Whether a drill owns this hub, which exempts it from two-person approval and the change lock.
-    pub(super) fn is_scratch(&self, hub: &str) -> Loaded<bool> {
-        Ok(self.cluster_settings().drills_version > 0
-            && self.tx.get::<Drills>(&drills_key())?.is_some_and(|it| it.is_scratch(hub)))
+    /// The drills that are not cleaned up. It reads no row in a cluster that has never run one.
+    fn open_drills(&self) -> Loaded<Vec<Drill>> {
+        if self.cluster_settings().drills_version == 0 {
+            return Ok(Vec::new());
+        }
+        let all: Drills = self.tx.get(&drills_key())?.unwrap_or_default();
+        Ok(all.drills.into_iter().filter(|it| !it.is_cleaned).collect())
     }
 
-    /// Whether a command changes only a scratch hub.
-    pub(super) fn changes_scratch(&self, command: &Command) -> Loaded<bool> {
-        let is_on_hub = matches!(
-            command,
-            Command::CreateHub(_)
-                | Command::DeleteHub(_)
-                | Command::SetBackup(_)
-                | Command::BeginRestore(_)
-                | Command::ChangeLink(_)
-        );
-        match is_on_hub.then(|| super::audit::audit_event(command)).flatten() {
-            Some((_, hub, _)) => self.is_scratch(&hub),
-            None => Ok(false),
+    /// The drill that becomes the stored owner of a new hub with this name.
+    pub(super) fn drill_reserving(&self, name: &str) -> Loaded<Option<Drill>> {
+        Ok(self.open_drills()?.into_iter().find(|it| it.hub == name && self.has_edition(POLICY_SINCE)))
+    }
+
+    /// See [`Drills::is_scratch`].
+    pub(super) fn is_scratch(&self, name: &str) -> Loaded<bool> {
+        let drills = self.open_drills()?;
+        if drills.is_empty() {
+            return Ok(false);
         }
+        let owner = self.row(name)?.map(|it| it.drill);
+        Ok(drills.iter().any(|it| it.exempts(name, owner)))
     }
 }
 

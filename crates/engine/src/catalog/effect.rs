@@ -197,6 +197,8 @@ pub struct HubView {
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
     /// Whether its replicas are kept only in memory. From edition 5 on.
     pub volatile: bool,
+    /// The id of the drill that owns it as a scratch hub, or 0. From edition 6 on.
+    pub drill: u64,
     /// Where it is backed up.
     pub backup: BackupConfig,
     /// The backup that it was restored from, if any.

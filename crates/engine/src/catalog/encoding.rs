@@ -74,6 +74,8 @@ pub struct WireHub {
     recovery: Option<Box<super::recovery::RecoveryPolicy>>,
     #[prost(bool, tag = "160")]
     volatile: bool,
+    #[prost(uint64, tag = "190")]
+    drill: u64,
     #[prost(message, optional, tag = "13")]
     backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
@@ -191,6 +193,7 @@ impl From<&HubView> for WireHub {
             limits: hub.limits.if_set(),
             recovery: hub.recovery.clone(),
             volatile: hub.volatile,
+            drill: hub.drill,
             // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             origin: hub.origin.clone(),
@@ -219,6 +222,7 @@ impl WireHub {
             limits: self.limits.unwrap_or_default(),
             recovery: self.recovery,
             volatile: self.volatile,
+            drill: self.drill,
             backup: self.backup.unwrap_or_default(),
             origin: self.origin,
         })

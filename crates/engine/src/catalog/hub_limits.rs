@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Refusal, Reply, State};
+use super::{AdminOp, AuditText, Refusal, Reply, State};
 use crate::limits::NAME_BYTES_MAX;
 use crate::rows::Loaded;
 
@@ -134,8 +134,8 @@ impl HubLimits {
 }
 
 impl SetLimits {
-    /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
-    pub(super) fn audit_text(&self) -> (String, String, String) {
+    /// Operation, target and detail of the audit event. They are hashed into the audit chain and never change.
+    pub(super) fn audit_text(&self) -> AuditText {
         let activity = self.activity.as_ref();
         let id_reuse = match self.id_reuse() {
             IdReuse::Inherit => "inherit",
@@ -151,7 +151,12 @@ impl SetLimits {
             self.item_bytes_max.map(|bytes| format!("max-work-item {bytes}B")),
             self.id_reuse.map(|_| format!("id-reuse-policy {id_reuse}")),
         ];
-        ("set-limits".to_owned(), self.hub.clone(), parts.into_iter().flatten().collect::<Vec<_>>().join(" "))
+        let operation = match self.id_reuse.map(|_| self.id_reuse()) {
+            None => AdminOp::SetLimits,
+            Some(IdReuse::Inherit | IdReuse::Reject) => AdminOp::SetIdReuse,
+            Some(IdReuse::ReplaceFinished) => AdminOp::ReplaceFinished,
+        };
+        (operation, self.hub.clone(), parts.into_iter().flatten().collect::<Vec<_>>().join(" "))
     }
 }
 

@@ -65,6 +65,7 @@ impl State<'_> {
             limits: command.limits.clone(),
             recovery: command.recovery.clone(),
             volatile: command.volatile,
+            drill: self.drill_reserving(&command.name)?.map_or(0, |it| it.id),
             placed: self.place_first(hub, &command.placements)?,
             backup: None,
             origin: None,

@@ -22,6 +22,7 @@ mod lease;
 mod nodes;
 pub mod placement;
 mod plan;
+mod policy;
 pub mod recovery;
 pub mod refound;
 mod replicas;
@@ -63,10 +64,11 @@ pub use lease::{
 pub use lease::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
 pub use plan::ApplyPlan;
+pub use policy::{AdminOp, AuditText, Guard, POLICY_SINCE, Policy, Rules, Scratch};
 pub use replicas::{placement, placements, placements_by_name};
 pub use settings::{
     BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE,
-    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings, since,
+    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings,
 };
 
 /// The hub of the catalog's own group, which every cluster has.
@@ -128,8 +130,8 @@ struct State<'a> {
     meta: CatalogRow,
     at: Timestamp,
     effects: Effects,
-    /// Whether the current command is a step of a plan.
-    is_planned: bool,
+    /// While a plan is applied, the settings before its first step.
+    before_plan: Option<ClusterSettings>,
 }
 
 fn run(
@@ -141,10 +143,10 @@ fn run(
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
     let at = at.max(meta.at.map_or(Timestamp::ZERO, Timestamp::from));
-    let mut state = State { tx, meta, at, effects: Vec::new(), is_planned: false };
+    let mut state = State { tx, meta, at, effects: Vec::new(), before_plan: None };
     let reply = command.map(|command| state.ask(command)).transpose()?;
     state.effects.extend(reply.map(Effect::Reply));
-    let State { tx, mut meta, at, effects, is_planned: _ } = state;
+    let State { tx, mut meta, at, effects, before_plan: _ } = state;
     meta.term = id.term;
     meta.index = id.index;
     meta.at = Some(at.into());
@@ -153,28 +155,13 @@ fn run(
 
 impl State<'_> {
     fn ask(&mut self, command: &Command) -> Loaded<Reply> {
-        if since(command) > self.cluster_settings().edition() {
+        if !self.has_edition(command.policy().since) {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         match command.request() {
             Some(request) => self.once(request, command),
-            None => self.carry_out(command),
+            None => self.execute(command),
         }
-    }
-
-    fn carry_out(&mut self, command: &Command) -> Loaded<Reply> {
-        if !settings::is_planned(command) || self.changes_scratch(command)? {
-            return self.change(command);
-        }
-        if self.cluster_settings().lock() == Lock::Locked && !self.is_planned {
-            return Ok(Reply::Refused(Refusal::Locked));
-        }
-        let reply = self.change(command)?;
-        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.cluster_settings().edition() > 1
-        {
-            self.meta.cluster_settings.get_or_insert_default().version += 1;
-        }
-        Ok(reply)
     }
 
     fn change(&mut self, command: &Command) -> Loaded<Reply> {

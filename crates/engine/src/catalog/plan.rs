@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::catalog::rows::{hub_key, lease_key, placed_key, placement_key};
-use crate::catalog::{Audited, Command, Refusal, Reply, State};
+use crate::catalog::{Audited, Command, POLICY_SINCE, Refusal, Reply, State};
 use crate::id::{HubId, PartitionId};
 use crate::partition::command::RequestId;
 use crate::rows::Loaded;
@@ -40,25 +40,39 @@ impl State<'_> {
             return Ok(Reply::Noted);
         }
         if plan.version != self.cluster_settings().version {
+            if let Some(first) = plan.steps.first() {
+                self.record_refusal(first, Refusal::PlanOutdated)?;
+            }
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
         self.want_new_hubs(plan)?;
         let before = self.meta.clone();
-        self.is_planned = true;
+        self.before_plan = Some(self.cluster_settings());
         for step in &plan.steps {
             if let Reply::Refused(refusal) = self.audited(step)? {
                 self.tx.undo();
                 self.meta = before;
                 self.effects.clear();
-                if refusal == Refusal::NeedsApproval {
-                    // Keep the approval request despite the undo.
-                    self.audited(step)?;
-                }
+                self.record_refusal(step, refusal)?;
                 return Ok(Reply::Refused(refusal));
             }
         }
         self.meta.plan = plan.token.clone();
         Ok(Reply::Noted)
+    }
+
+    /// Audits the step at which a plan was refused, and files its approval request. The plan is already undone.
+    fn record_refusal(&mut self, step: &Audited, refusal: Refusal) -> Loaded<()> {
+        let needs_approval = refusal == Refusal::NeedsApproval;
+        if !self.has_edition(POLICY_SINCE) {
+            return if needs_approval { self.audited(step).map(drop) } else { Ok(()) };
+        }
+        let Some(event) = step.event() else { return Ok(()) };
+        if needs_approval {
+            self.take_approval(&step.by, &event)?;
+        }
+        self.append_audit_event(&step.by, event, &Reply::Refused(refusal));
+        Ok(())
     }
 
     /// Requests the rows of all hubs that a plan creates at once, because each miss restarts the plan.

@@ -35,7 +35,7 @@ impl State<'_> {
         if let Some(kept) = kept.filter(|_| !mutants::active(mutants::CHANGE_DONE_AGAIN)) {
             return Ok(kept.read().expect("it was written from a reply, and checked when it was loaded"));
         }
-        let reply = self.carry_out(command)?;
+        let reply = self.execute(command)?;
         // Must follow execution, because a refused plan undoes all of its entry's changes.
         self.clear_old_requests()?;
         self.tx.put(request_key(request), &WireReply::from(&reply))?;

@@ -133,6 +133,8 @@ pub(crate) struct HubRow {
     pub(crate) recovery: Option<Box<super::recovery::RecoveryPolicy>>,
     #[prost(bool, tag = "160")]
     pub(crate) volatile: bool,
+    #[prost(uint64, tag = "190")]
+    pub(crate) drill: u64,
 }
 
 impl Row for HubRow {}
@@ -152,6 +154,7 @@ impl HubRow {
             limits: self.limits.clone().unwrap_or_default(),
             recovery: self.recovery.clone(),
             volatile: self.volatile,
+            drill: self.drill,
             backup: self.backup.clone().unwrap_or_default(),
             origin: self.origin.clone(),
             replicas_target: self.target(),

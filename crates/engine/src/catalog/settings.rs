@@ -12,22 +12,16 @@
 //!
 //! A new node refuses a command above the cluster's edition and an old node skips it. Neither
 //! changes any row, so mixed-version replicas agree. A new *field* is different: an old node would
-//! execute the command without it. The proposer must therefore check [`since`] first. To add a
-//! command or field, raise [`EDITION`] (once per release) and return that number from [`since`].
+//! execute the command without it. The proposer must therefore check its policy first. To add a
+//! command or field, raise [`EDITION`] (once per release) and return that number from `Command::policy`.
 
 use std::collections::BTreeSet;
 
-use super::backup::BACKUP_SINCE;
-use super::lease::FOLLOW_WORKERS_SINCE;
-use super::recovery::RECOVERY_SINCE;
-use super::services::SERVICES_SINCE;
 use crate::catalog::rows::{self, CatalogRow, NodeRow, meta_key};
-use crate::catalog::{
-    AuditCheckpoint, Command, CreateHub, Refusal, RegisterNode, Reply, SetLeasePolicy, SetNodeState, State,
-};
+use crate::catalog::{AuditCheckpoint, Refusal, Reply, State};
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// The highest cluster version that this build supports. [`since`] and the `…_SINCE` constants gate
+/// The highest cluster version that this build supports. Policies and the `…_SINCE` constants gate
 /// features on it.
 pub const EDITION: u32 = 6;
 /// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
@@ -39,8 +33,6 @@ pub const REQUESTS_SINCE: u32 = 3;
 pub const KEEPS_SITES_SINCE: u32 = 4;
 /// First edition that keeps an undeleted hub off drained sites.
 pub const UNDELETE_DRAINED_SINCE: u32 = 4;
-/// First edition in which a joining node can take the name of one that has lost its data.
-const REJOIN_SINCE: u32 = 5;
 
 /// The cluster version, change lock and approval rule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -129,99 +121,17 @@ pub struct BreakLock {
     pub reason: String,
 }
 
-/// The first edition in which a command may be used.
-pub fn since(command: &Command) -> u32 {
-    since_carried_out(command).max(if command.request().is_some() { REQUESTS_SINCE } else { EDITION_OLDEST })
-}
-
-fn since_carried_out(command: &Command) -> u32 {
-    match command {
-        Command::SetBackup(_) | Command::BeginRestore(_) | Command::UpdateRestore(_) | Command::ChangeLink(_) => BACKUP_SINCE,
-        Command::BeginRecovery(_) | Command::UpdateRecovery(_) => RECOVERY_SINCE,
-        Command::RegisterNode(RegisterNode { replaces: 1.., .. }) => REJOIN_SINCE,
-        Command::BeginUpgrade(_) | Command::UpdateUpgrade(_) => super::upgrade::UPGRADES_SINCE,
-        Command::CreateHub(command) if command.volatile => RECOVERY_SINCE,
-        Command::NoteWorker(_) => FOLLOW_WORKERS_SINCE,
-        Command::MoveLease(command) if command.reason != 0 => FOLLOW_WORKERS_SINCE,
-        Command::CreateHub(command) if !command.app.is_empty() => FOLLOW_WORKERS_SINCE,
-        Command::CreateHub(CreateHub { policy: Some(policy), .. })
-        | Command::SetLeasePolicy(SetLeasePolicy { policy, .. })
-            if policy.follow_workers.is_some() => FOLLOW_WORKERS_SINCE,
-        Command::ChangeService(_) | Command::AssignService(_) => SERVICES_SINCE,
-        Command::SetNodeCapacity(command) if command.reserve > 0 => SERVICES_SINCE,
-        Command::CreateCredential(command) if command.roles().any(|role| role == super::Role::Deployer) => SERVICES_SINCE,
-        Command::ChangeDrills(_) => super::drills::DRILLS_SINCE,
-        Command::SetReplication(_) => 4,
-        Command::SetLimits(_) | Command::CreateHub(CreateHub { limits: Some(_), .. }) => super::LIMITS_SINCE,
-        Command::SetRecoveryPolicy(_) | Command::CreateHub(CreateHub { recovery: Some(_), .. }) => RECOVERY_SINCE,
-        Command::SetLeasePolicy(SetLeasePolicy { keeps_sites: true, .. }) => KEEPS_SITES_SINCE,
-        Command::RaiseFences(_) | Command::NoteSeedSet(_) => super::FENCES_SINCE,
-        Command::UndeleteHub(command) if !command.drained.is_empty() => UNDELETE_DRAINED_SINCE,
-        Command::CreateHub(CreateHub { placement: Some(_), .. })
-        | Command::SetNodeState(SetNodeState { version: Some(_), .. })
-        | Command::SetPlacementPolicy(_)
-        | Command::ReportHealth(_) | Command::WithdrawReport(_) | Command::SetNodeCapacity(_) => 3,
-        // An older node would execute the steps that it knows.
-        Command::ApplyPlan(plan) => plan.steps.iter().flat_map(|step| &step.command).map(since).fold(2, u32::max),
-        Command::CreateHub(CreateHub { policy: Some(_), .. })
-        | Command::SetClusterSettings(_)
-        | Command::BreakLock(_)
-        | Command::Approve(_)
-        | Command::NoteReturn(_)
-        | Command::RecordUnknownWrites(_)
-        // An older node would give it rows, and the right to lead.
-        | Command::RegisterNode(RegisterNode { witness: true, .. }) => 2,
-        Command::SetLeasePolicy(SetLeasePolicy { policy, .. }) => 1 + u32::from(policy.is_of_edition_2()),
-        Command::CreateHub(_)
-        | Command::DeleteHub(_)
-        | Command::UndeleteHub(_)
-        | Command::RemoveHub(_)
-        | Command::RegisterNode(_)
-        | Command::SetNodeState(_)
-        | Command::RemoveNode(_)
-        | Command::PlaceReplicas(_)
-        | Command::MoveLease(_)
-        | Command::GrantLease(_)
-        | Command::NoteOwner(_)
-        | Command::CreateCredential(_)
-        | Command::RemoveCredential(_)
-        | Command::RecordAuditEvent(_)
-        // Proposed only while all nodes support it, but before the edition says so.
-        | Command::RaiseUnlessHeld(_)
-        | Command::RaiseEdition(_) => 1,
-        Command::Audited(audited) => audited.command.as_ref().map_or(1, since),
-    }
-}
-
-/// Whether a command changes state that plans manage.
-pub(super) fn is_planned(command: &Command) -> bool {
-    if let Command::ChangeLink(change) = command {
-        return change.creates_standby();
-    }
-    matches!(
-        command,
-        Command::CreateHub(_)
-            | Command::DeleteHub(_)
-            | Command::UndeleteHub(_)
-            | Command::SetNodeState(_)
-            | Command::SetLeasePolicy(_)
-            | Command::SetPlacementPolicy(_)
-            | Command::SetReplication(_)
-            | Command::SetNodeCapacity(_)
-            | Command::ChangeService(_)
-            | Command::SetBackup(_)
-            | Command::BeginRestore(_)
-            | Command::SetClusterSettings(_)
-    )
-}
-
 impl State<'_> {
     pub(super) fn cluster_settings(&self) -> ClusterSettings {
         self.meta.cluster_settings.unwrap_or_default()
     }
 
+    pub(super) fn has_edition(&self, edition: u32) -> bool {
+        self.cluster_settings().edition() >= edition
+    }
+
     pub(super) fn set_cluster_settings(&mut self, command: SetClusterSettings) -> Reply {
-        if !self.is_planned || command.lock() == Lock::Broken {
+        if self.before_plan.is_none() || command.lock() == Lock::Broken {
             return Reply::Refused(Refusal::Locked);
         }
         let cluster_settings = self.meta.cluster_settings.get_or_insert_default();

@@ -11,22 +11,22 @@ use engine::id::LogId;
 use engine::rows::{Needs, WorkingSet};
 use engine::time::Timestamp;
 
-const SCRATCH: &str = "drill-0123456789ab";
+pub(crate) const SCRATCH: &str = "drill-0123456789ab";
 
-struct Catalog {
+pub(crate) struct Catalog {
     rows: WorkingSet,
     index: u64,
-    now: i64,
+    pub(crate) now: i64,
 }
 
 impl Catalog {
-    fn at_edition(to: u32) -> Self {
+    pub(crate) fn at_edition(to: u32) -> Self {
         let mut catalog = Self { rows: WorkingSet::new(), index: 0, now: 0 };
         assert_eq!(catalog.apply(Command::RaiseEdition(RaiseEdition { to, nodes: Vec::new() })), None);
         catalog
     }
 
-    fn load<T>(&mut self, read: impl Fn(&mut WorkingSet) -> Result<T, Needs>) -> T {
+    pub(crate) fn load<T>(&mut self, read: impl Fn(&mut WorkingSet) -> Result<T, Needs>) -> T {
         loop {
             let needs = match read(&mut self.rows) {
                 Ok(found) => return found,
@@ -40,7 +40,7 @@ impl Catalog {
         }
     }
 
-    fn apply(&mut self, command: impl Into<Command>) -> Option<Refusal> {
+    pub(crate) fn apply(&mut self, command: impl Into<Command>) -> Option<Refusal> {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         let entry = Entry { at: Timestamp::new(self.now, 0).into(), command: Some(command.into()) };
@@ -48,20 +48,20 @@ impl Catalog {
         if let Some(Effect::Reply(Reply::Refused(why))) = reply { Some(why) } else { None }
     }
 
-    fn by_ann(&mut self, command: impl Into<Command>) -> Option<Refusal> {
+    pub(crate) fn by_ann(&mut self, command: impl Into<Command>) -> Option<Refusal> {
         self.apply(Command::Audited(Box::new(audited(command.into()))))
     }
 
-    fn read(&mut self, report_of: u64) -> Drills {
+    pub(crate) fn read(&mut self, report_of: u64) -> Drills {
         self.load(|rows| drills(rows, report_of))
     }
 }
 
-fn audited(command: Command) -> Audited {
+pub(crate) fn audited(command: Command) -> Audited {
     Audited { by: "ann".to_owned(), command: Some(command), request: None }
 }
 
-fn begin(hub: &str) -> DrillStep {
+pub(crate) fn begin(hub: &str) -> DrillStep {
     DrillStep::Begin(Drill { hub: hub.to_owned(), timeout_seconds: 30, ..Drill::default() })
 }
 
@@ -80,7 +80,7 @@ fn data_loss(id: u64, hub: &str) -> DrillStep {
     })
 }
 
-fn create(name: &str) -> Command {
+pub(crate) fn create(name: &str) -> Command {
     Command::CreateHub(CreateHub {
         name: name.to_owned(),
         partitions: 1,

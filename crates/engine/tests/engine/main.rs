@@ -22,6 +22,7 @@ mod outcomes;
 mod overlay;
 mod payloads;
 mod placement;
+mod policy;
 mod random;
 mod random_entities;
 mod recovery;

@@ -73,7 +73,7 @@ async fn change(
     let (service, layout) = (app.backup()?, app.node()?.layout().await?);
     operations::backup::require_edition(service.node()).await?;
     if let Err(locked) = check_unlocked(&layout)
-        && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default())
+        && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default(), &layout.hubs)
     {
         return Err(locked.into());
     }

@@ -50,7 +50,7 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
         .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
     if let Err(locked) = check_unlocked(&app.node()?.layout().await?) {
         let drills = app.node()?.drills(None).await?;
-        if !hubs.iter().all(|(_, Target::New(name) | Target::Replace(name))| drills.is_scratch(name)) {
+        if !hubs.iter().all(|(_, Target::New(name) | Target::Replace(name))| drills.is_scratch(name, &[])) {
             return Err(locked.into());
         }
     }

@@ -17,7 +17,7 @@ impl CatalogClient {
     pub fn propose(&self, command: catalog::Command) -> BoxFuture<'_, Result<catalog::Reply, Unavailable>> {
         Box::pin(async move {
             // Keep it out of the log: an older node would ignore unknown fields and apply the rest.
-            if !self.has_edition(catalog::since(&command)).await? {
+            if !self.has_edition(command.policy().since).await? {
                 return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
             }
             // A catalog restored from an older copy would reuse hub ids, and its changes would be lost

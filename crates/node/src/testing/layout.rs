@@ -55,6 +55,7 @@ pub fn layout() -> Layout {
         limits: Default::default(),
         recovery: None,
         volatile: false,
+        drill: 0,
         backup: Default::default(),
         origin: None,
     };

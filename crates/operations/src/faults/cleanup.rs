@@ -77,18 +77,18 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
     }
     let backups = node.backups().await?;
     // It would create the hub again.
-    if backups.restores.iter().any(|it| it.is_running() && drill.owns(&it.hub.name)) {
+    if backups.restores.iter().any(|it| it.is_running() && it.hub.name == drill.hub) {
         return Ok(());
     }
     for link in backups.links {
-        if drill.owns(&link.hub) {
+        if link.hub == drill.hub {
             let leave =
                 ChangeLink { hub: link.hub, reserved: link.reserved, step: Some(LinkStep::Leave(())) };
             Box::pin(node.change_catalog(&drill.hub, audited(CALLER, Command::ChangeLink(leave)))).await?;
         }
     }
     for hub in node.hubs().await? {
-        if drill.owns(&hub.name) {
+        if drill.owns(&hub) {
             Box::pin(node.delete_hub(&hub.name, CALLER)).await?;
             Box::pin(node.remove_hub(&hub.name, CALLER)).await?;
         }

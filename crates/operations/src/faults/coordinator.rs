@@ -118,7 +118,7 @@ pub async fn start(stores: &ObjectStores, request: &NewFault, by: &str) -> Resul
     check_opt_in(node, &cluster, &plan).await?;
     Box::pin(check_quorums(node, &layout, request, &plan, &records)).await?;
     let hub = request.hub.clone().unwrap_or_default();
-    if request.kind.loses_data() && !records.is_scratch(&hub) {
+    if request.kind.loses_data() && !records.is_scratch(&hub, &layout.hubs) {
         Box::pin(check_backup(stores, &hub)).await?;
     }
     let drill = request.drill.as_ref().map_or(Some(0), |hub| {

@@ -90,7 +90,8 @@ pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, Serv
             // Counts towards the limit.
             services.push(Service::default());
         }
-        let (verb, on, detail) = command.audit_text();
+        let (operation, on, detail) = command.audit_text();
+        let verb = operation.rules().verb.to_owned();
         let danger = danger(&command).map(str::to_owned);
         steps.push((PlannedChange { verb, on, detail, danger }, vec![Command::ChangeService(command)]));
     }

@@ -153,7 +153,7 @@ impl Planner<'_> {
         let event = |verb: &str, on: &str, detail: &str| {
             let (verb, on, detail) =
                 (verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
-            Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail })
+            Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail, refused_by_lock: false })
         };
         let detail = format!(
             " lineage {} on {} dead {}",

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
-use engine::catalog::recovery::{
-    APPROVAL_VERB, PartitionRecovery, RECOVERY_SINCE, RecoveryJob, Selection, Trigger,
-};
+use engine::catalog::recovery::{PartitionRecovery, RECOVERY_SINCE, RecoveryJob, Selection, Trigger};
 use engine::catalog::{Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
 use engine::id::{LogId, NodeId, PartitionId};
 use engine::recovery::{Loss, Survivors};
@@ -76,7 +74,7 @@ pub fn plan<'a>(
             )));
         }
         // A scratch hub needs no approval, which must not extend to removing nodes.
-        if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name) {
+        if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name, &layout.hubs) {
             return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
         }
         let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
@@ -315,7 +313,7 @@ pub fn start<'a>(
         if plan.job.trigger() != Trigger::Automatic {
             let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
             let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
-            node.record_audit_event(by, audit_event(APPROVAL_VERB, name, &detail)).await?;
+            node.record_audit_event(by, audit_event("recover-partitions", name, &detail)).await?;
         }
         if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
             // Each node has either reported, which older versions cannot, or is attested dead.

@@ -1,7 +1,7 @@
 //! The stored form of a restore, and the commands that advance it. Field numbers are never reused.
 
 use super::SetBackup;
-use crate::catalog::CreateHub;
+use crate::catalog::{AdminOp, AuditText, CreateHub};
 use crate::id::Lineage;
 use crate::partition::command::Moment;
 use crate::partition::maintenance::AdoptLineage;
@@ -151,11 +151,11 @@ impl RestoreJob {
         UpdateRestore { id: self.id, attempt: self.attempt, step: Some(step) }
     }
 
-    /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
-    pub fn audit_text(&self) -> (String, String, String) {
-        let verb = if self.replaces == 0 { "restore-hub" } else { "replace-hub" };
+    /// Operation, target and detail of the audit event. They are hashed into the audit chain and never change.
+    pub fn audit_text(&self) -> AuditText {
+        let operation = if self.replaces == 0 { AdminOp::RestoreHub } else { AdminOp::ReplaceHub };
         let detail = format!("{} archive {} at {}", self.origin.url, self.origin.archive, self.requested);
-        (verb.to_owned(), self.hub.name.clone(), detail)
+        (operation, self.hub.name.clone(), detail)
     }
 }
 
@@ -206,12 +206,12 @@ pub struct Founding {
 
 impl UpdateRestore {
     /// The audit event of a step that decides the outcome. The words never change.
-    pub(in crate::catalog) fn audit_text(&self) -> Option<(String, String, String)> {
-        let verb = match self.step.as_ref()? {
-            RestoreStep::Commit(_) => "finish-restore",
-            RestoreStep::Abort(_) => "abort-restore",
+    pub(in crate::catalog) fn audit_text(&self) -> Option<AuditText> {
+        let operation = match self.step.as_ref()? {
+            RestoreStep::Commit(_) => AdminOp::FinishRestore,
+            RestoreStep::Abort(_) => AdminOp::AbortRestore,
             RestoreStep::Assign(_) | RestoreStep::Progress(_) | RestoreStep::Close(()) => return None,
         };
-        Some((verb.to_owned(), self.id.to_string(), String::new()))
+        Some((operation, self.id.to_string(), String::new()))
     }
 }

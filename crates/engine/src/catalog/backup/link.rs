@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Origin, SetBackup};
 use crate::catalog::rows::{self, HubRow};
-use crate::catalog::{CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
+use crate::catalog::{AdminOp, AuditText, CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
 use crate::id::HubId;
 use crate::partition::maintenance::AdoptLineage;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
@@ -143,22 +143,17 @@ pub struct Promotion {
 }
 
 impl ChangeLink {
-    /// Whether it makes this cluster a standby, which the change lock forbids.
-    pub(in crate::catalog) fn creates_standby(&self) -> bool {
-        matches!(self.step, Some(LinkStep::Join(JoinLink { owned: 0, .. })))
-    }
-
-    /// Verb, object and detail of the audit event, if the step has one. The words never change.
-    pub fn audit_text(&self) -> Option<(String, String, String)> {
-        let (verb, detail) = match self.step.as_ref()? {
-            LinkStep::Join(join) if join.owned == 0 => ("create-link", join.url.clone()),
-            LinkStep::Join(join) => ("accept-link", join.url.clone()),
-            LinkStep::Promote(it) => ("promote-standby", format!("lineage {}", it.origin.lineage)),
-            LinkStep::Retire(_) => ("retire-owner", String::new()),
-            LinkStep::Leave(()) => ("leave-link", String::new()),
+    /// Operation, target and detail of the audit event, if the step has one. The words never change.
+    pub fn audit_text(&self) -> Option<AuditText> {
+        let (operation, detail) = match self.step.as_ref()? {
+            LinkStep::Join(join) if join.owned == 0 => (AdminOp::CreateLink, join.url.clone()),
+            LinkStep::Join(join) => (AdminOp::AcceptLink, join.url.clone()),
+            LinkStep::Promote(it) => (AdminOp::PromoteStandby, format!("lineage {}", it.origin.lineage)),
+            LinkStep::Retire(_) => (AdminOp::RetireOwner, String::new()),
+            LinkStep::Leave(()) => (AdminOp::LeaveLink, String::new()),
             LinkStep::Observe(_) | LinkStep::Report(_) | LinkStep::Assign(_) => return None,
         };
-        Some((verb.to_owned(), self.hub.clone(), detail))
+        Some((operation, self.hub.clone(), detail))
     }
 }
 
@@ -191,10 +186,8 @@ impl State<'_> {
         if !is_hub_name(name) || join.config.cluster.is_empty() {
             return Ok(Some(Refusal::Invalid));
         }
-        let is_restoring =
-            super::restore::jobs(&self.tx)?.iter().any(|it| it.is_running() && it.hub.name == name);
         let cluster = &self.meta.backup_cluster;
-        if is_restoring || !(cluster.is_empty() || *cluster == join.config.cluster) {
+        if self.is_restoring(name)? || !(cluster.is_empty() || *cluster == join.config.cluster) {
             return Ok(Some(Refusal::PlanOutdated));
         }
         let (hub, url, observed) = (name.to_owned(), join.url.clone(), join.observed.clone());

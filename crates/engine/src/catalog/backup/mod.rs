@@ -14,7 +14,7 @@ pub use link::{ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedReco
 
 use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
-use super::{Command, Refusal, Reply, State};
+use super::{AdminOp, AuditText, Command, POLICY_SINCE, Refusal, Reply, State};
 use crate::id::HubId;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
@@ -125,6 +125,24 @@ impl State<'_> {
         Ok(Reply::Done(row.view()))
     }
 
+    /// Classifies a change by whether less can be restored afterwards.
+    pub(super) fn backup_operation(&self, command: &SetBackup) -> Loaded<AdminOp> {
+        let before = if command.hub.is_empty() {
+            self.meta.backup_default.clone().map(|it| (it.url, it.keep_days))
+        } else {
+            // A hub that the same plan creates has inherited the default, but has no restore point.
+            let is_new = |row: &HubRow| self.before_plan.is_some() && row.created == self.at.into();
+            let config = self.row(&command.hub)?.filter(|row| !is_new(row)).and_then(|row| row.backup);
+            config.filter(BackupConfig::is_enabled).map(|it| (it.url, it.keep_days))
+        };
+        Ok(match before {
+            None if command.url.is_empty() => AdminOp::DeclineBackup,
+            Some(_) if command.url.is_empty() => AdminOp::DisableBackup,
+            Some((url, days)) if url != command.url || days > command.keep_days => AdminOp::ReduceBackup,
+            Some(_) | None => AdminOp::EnableBackup,
+        })
+    }
+
     fn set_default_backup(&mut self, command: &SetBackup) -> Loaded<Reply> {
         self.meta.backup_default = Some(command.clone()).filter(|it| !it.url.is_empty());
         for (_, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))? {
@@ -137,7 +155,12 @@ impl State<'_> {
 
     /// Gives the cluster default to a hub that was never configured.
     pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
-        let inherits = row.backup.is_none() && !row.volatile && !super::drills::is_scratch_name(&row.name);
+        let is_scratch = if self.has_edition(POLICY_SINCE) {
+            row.drill != 0
+        } else {
+            super::drills::is_scratch_name(&row.name)
+        };
+        let inherits = row.backup.is_none() && !row.volatile && !is_scratch;
         if let Some(default) = self.meta.backup_default.clone().filter(|_| inherits) {
             self.configure_backup(row, &default);
         }
@@ -184,12 +207,12 @@ impl State<'_> {
 }
 
 impl SetBackup {
-    /// Verb, object and detail of the audit event. They are hashed into the audit chain and never change.
-    pub(super) fn audit_text(&self) -> (String, String, String) {
+    /// Operation, target and detail of the audit event. They are hashed into the audit chain and never change.
+    pub(super) fn audit_text(&self) -> AuditText {
         let on = if self.hub.is_empty() { "*".to_owned() } else { self.hub.clone() };
         match self.url.as_str() {
-            "" => ("disable-backup".to_owned(), on, String::new()),
-            url => ("enable-backup".to_owned(), on, format!("{url} keep {}d", self.keep_days)),
+            "" => (AdminOp::DisableBackup, on, String::new()),
+            url => (AdminOp::ReduceBackup, on, format!("{url} keep {}d", self.keep_days)),
         }
     }
 }

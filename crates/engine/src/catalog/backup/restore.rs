@@ -22,6 +22,11 @@ pub(super) fn jobs(tx: &Transaction<'_>) -> Loaded<Vec<RestoreJob>> {
 }
 
 impl State<'_> {
+    /// Whether a running restore will create a hub of this name.
+    pub(in crate::catalog) fn is_restoring(&self, hub: &str) -> Loaded<bool> {
+        Ok(jobs(&self.tx)?.iter().any(|it| it.is_running() && it.hub.name == hub))
+    }
+
     pub(in crate::catalog) fn begin_restore(&mut self, job: &RestoreJob) -> Loaded<Reply> {
         let is_complete = u32::try_from(job.origin.cut.len()) == Ok(job.hub.partitions);
         if !is_hub_name(&job.hub.name) || !is_complete || job.origin.lineage < 2 {

@@ -234,6 +234,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         limits: Default::default(),
         recovery: None,
         volatile: false,
+        drill: 0,
         backup: Default::default(),
         origin: None,
     }

@@ -23,8 +23,6 @@ use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet
 
 /// The edition that recovery needs.
 pub const RECOVERY_SINCE: u32 = 5;
-/// The audit verb that needs two-person approval. Its detail is the plan's hash.
-pub const APPROVAL_VERB: &str = "recover-partitions";
 /// Receipts of finished recoveries that are kept.
 const RECEIPTS_MAX: usize = 100;
 

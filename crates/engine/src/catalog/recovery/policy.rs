@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::catalog::{Refusal, Reply, State};
+use crate::catalog::{AdminOp, Refusal, Reply, State};
 use crate::rows::Loaded;
 
 /// A hub's recovery policy. By default it waits for an operator at both steps.
@@ -14,6 +14,27 @@ pub struct RecoveryPolicy {
     /// Decides whether to keep the recovered data.
     #[prost(message, optional, tag = "2")]
     pub handler: Option<DataLossHandler>,
+}
+
+impl RecoveryPolicy {
+    /// The operation that sets this policy. An automatic recovery needs no approval, so enabling it does.
+    pub(in crate::catalog) fn operation(&self) -> AdminOp {
+        if self.quorum_loss_wait.is_some() {
+            AdminOp::EnableAutomaticRecovery
+        } else {
+            AdminOp::SetDataLossHandler
+        }
+    }
+
+    /// The operation that replaces `before` with this policy.
+    pub fn operation_after(&self, before: Option<&Self>) -> AdminOp {
+        let keeps_handler = self.handler.as_ref() == before.and_then(|it| it.handler.as_ref());
+        if keeps_handler && self.quorum_loss_wait.is_none() {
+            AdminOp::DisableAutomaticRecovery
+        } else {
+            self.operation()
+        }
+    }
 }
 
 /// An orchestration in another hub.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{CursorReport, DataLossDecision, RecoveryJob, RecoveryStage, Resolution, Selection, Trigger};
+use crate::catalog::{AdminOp, AuditText};
 use crate::id::PartitionId;
 use crate::partition::maintenance::{ChannelRepair, Cursors};
 use crate::recovery::{Evidence, Loss, Verdict};
@@ -89,14 +90,14 @@ pub struct AdoptedTable {
 
 impl UpdateRecovery {
     /// The audit event of a step that decides the outcome. The words never change.
-    pub fn audit_text(&self) -> Option<(String, String, String)> {
-        let (verb, detail) = match self.step.as_ref()? {
+    pub fn audit_text(&self) -> Option<AuditText> {
+        let (operation, detail) = match self.step.as_ref()? {
             RecoveryStep::Decide(decision) => match decision.resolution() {
-                Resolution::Keep => ("decide-recovery", "keep"),
-                Resolution::Restore => ("decide-recovery", "restore"),
+                Resolution::Keep => (AdminOp::DecideRecovery, "keep"),
+                Resolution::Restore => (AdminOp::DecideRecovery, "restore"),
             },
-            RecoveryStep::Thawed(()) => ("finish-recovery", ""),
-            RecoveryStep::Abandon(()) => ("abandon-recovery", ""),
+            RecoveryStep::Thawed(()) => (AdminOp::FinishRecovery, ""),
+            RecoveryStep::Abandon(()) => (AdminOp::AbandonRecovery, ""),
             RecoveryStep::Sealed(_)
             | RecoveryStep::Selected(_)
             | RecoveryStep::Fenced(())
@@ -105,7 +106,7 @@ impl UpdateRecovery {
             | RecoveryStep::Replicated(())
             | RecoveryStep::Blocked(_) => return None,
         };
-        Some((verb.to_owned(), self.id.to_string(), detail.to_owned()))
+        Some((operation, self.id.to_string(), detail.to_owned()))
     }
 }
 

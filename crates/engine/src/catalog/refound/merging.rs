@@ -227,6 +227,7 @@ fn hub_row(view: HubView) -> HubRow {
         limits: Some(view.limits),
         recovery: view.recovery,
         volatile: view.volatile,
+        drill: view.drill,
     }
 }
 

@@ -26,7 +26,7 @@ fn edit<T>(rows: &mut WorkingSet, change: impl FnOnce(&mut State<'_>) -> Loaded<
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
     let at = meta.at.map_or(Timestamp::ZERO, Timestamp::from);
-    let mut state = State { tx, meta, at, effects: Vec::new(), is_planned: false };
+    let mut state = State { tx, meta, at, effects: Vec::new(), before_plan: None };
     let result = change(&mut state)?;
     let State { tx, mut meta, .. } = state;
     tx.seal().commit(rows, |moved| {

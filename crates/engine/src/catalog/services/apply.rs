@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, Definition, EVERY_NODE, SERVICES_MAX, Service, all_services, is_service_name};
-use crate::catalog::{NODES_MAX, Refusal, Reply, State, are_labels, rows};
+use crate::catalog::{AdminOp, AuditText, NODES_MAX, Refusal, Reply, State, are_labels, rows};
 use crate::rows::{Key, KeyBuilder, Loaded};
 
 /// The kind of a [`ChangeService`]. Numbers are never reused.
@@ -25,15 +25,14 @@ pub enum ServiceAction {
 }
 
 impl ServiceAction {
-    /// The audit verb. It is hashed into the audit chain and never changes.
-    pub fn verb(self) -> &'static str {
+    fn operation(self) -> AdminOp {
         match self {
-            Self::Update => "update-service",
-            Self::Create => "create-service",
-            Self::Delete => "delete-service",
-            Self::Undelete => "undelete-service",
-            Self::Purge => "purge-service",
-            Self::Import => "import-service",
+            Self::Update => AdminOp::UpdateService,
+            Self::Create => AdminOp::CreateService,
+            Self::Delete => AdminOp::DeleteService,
+            Self::Undelete => AdminOp::UndeleteService,
+            Self::Purge => AdminOp::PurgeService,
+            Self::Import => AdminOp::ImportService,
         }
     }
 }
@@ -111,8 +110,8 @@ impl ChangeService {
         self.action() != ServiceAction::Update || self.definition.is_some()
     }
 
-    /// Verb, object and detail of the audit event. They never change, and omit the environment, which may be secret.
-    pub fn audit_text(&self) -> (String, String, String) {
+    /// Operation, target and detail of the audit event. They never change, and omit the environment, which may be secret.
+    pub fn audit_text(&self) -> AuditText {
         let mut parts = vec![format!("instances {}", self.instances)];
         if let Some(definition) = &self.definition {
             parts.push(format!("hub {}", definition.hub));
@@ -120,7 +119,7 @@ impl ChangeService {
             parts.push(format!("command {:.1000}", definition.command.join(" ")));
         }
         parts.extend(self.labels.iter().map(|(name, value)| format!("label {name}={value}")));
-        (self.action().verb().to_owned(), self.name.clone(), format!("{:.2000}", parts.join(" ")))
+        (self.action().operation(), self.name.clone(), format!("{:.2000}", parts.join(" ")))
     }
 }
 

@@ -9,12 +9,13 @@ pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Upgrade};
 use super::rows::{self, AuditEventRow, audit_event_key};
 use super::services::{ChangeService, Definition};
 use super::{Outcome, RaiseEdition, Refusal, Reply, State};
+use crate::catalog::{AdminOp, AuditText};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// First edition with rolling upgrades.
 pub const UPGRADES_SINCE: u32 = 5;
 /// The audit verb that holds the cluster version. It is stored, so it never changes.
-pub const HOLD_VERB: &str = "hold-upgrade";
+pub const HOLD_VERB: &str = AdminOp::HoldUpgrade.rules().verb;
 /// Earlier upgrades that are kept when one begins.
 const HISTORY_MAX: usize = 10;
 
@@ -61,13 +62,13 @@ pub struct RaiseUnlessHeld {
 }
 
 impl BeginUpgrade {
-    pub(super) fn audit_text(&self) -> (String, String, String) {
+    pub(super) fn audit_text(&self) -> AuditText {
         let Upgrade { service, binary, target, .. } = &self.upgrade;
         if let Some(change) = &self.change {
-            return ("upgrade-service".to_owned(), service.clone(), change.audit_text().2);
+            return (AdminOp::UpgradeService, service.clone(), change.audit_text().2);
         }
         let binary = if binary.is_empty() { "external" } else { binary };
-        ("upgrade-cluster".to_owned(), "cluster".to_owned(), format!("{binary} {target}"))
+        (AdminOp::UpgradeCluster, "cluster".to_owned(), format!("{binary} {target}"))
     }
 }
 

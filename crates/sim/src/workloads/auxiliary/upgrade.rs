@@ -68,7 +68,7 @@ impl World {
                 if matches!(command, Command::CompleteTurns(_)) {
                     self.marks.reach("turns shared an entry");
                 }
-                require(since(&command) <= edition, "EntriesAreKnown", || {
+                require(command.policy().since <= edition, "EntriesAreKnown", || {
                     format!("some node is of edition {edition}, and {command:?} is written")
                 })?;
             }

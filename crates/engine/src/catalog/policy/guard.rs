@@ -1,0 +1,104 @@
+//! Enforces a command's policy: the change lock, then two-person approval, then the command and its audit event.
+
+use super::{AdminOp, Guard, POLICY_SINCE, Policy, Rules, Scratch};
+use crate::catalog::{Audited, Command, Lock, RecordAuditEvent, Refusal, Reply, State};
+use crate::rows::Loaded;
+
+impl State<'_> {
+    /// Executes a command unless the lock forbids it.
+    pub(in crate::catalog) fn execute(&mut self, command: &Command) -> Loaded<Reply> {
+        if !self.is_guarded(&self.policy_of(command)?, |rules| rules.lock)? {
+            return self.change(command);
+        }
+        if self.is_locked() {
+            return Ok(Reply::Refused(Refusal::Locked));
+        }
+        let reply = self.change(command)?;
+        // Plans that were computed before this change are out of date.
+        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.has_edition(2) {
+            self.meta.cluster_settings.get_or_insert_default().version += 1;
+        }
+        Ok(reply)
+    }
+
+    /// Executes a caller's command if the guards allow it, and audits the outcome.
+    pub(in crate::catalog) fn audited(&mut self, audited: &Audited) -> Loaded<Reply> {
+        let (Some(command), Some(mut event)) = (&audited.command, audited.event()) else {
+            return Ok(Reply::Refused(Refusal::Invalid));
+        };
+        let nodes = self.meta.nodes;
+        let reply = if let Some(refusal) = self.check_guards(&audited.by, command, &event)? {
+            Reply::Refused(refusal)
+        } else if let Command::Approve(approve) = command {
+            match self.approve(&audited.by, approve.number)? {
+                Ok(approved) => {
+                    event.detail = format!("{} {} by {}", approved.verb, approved.on, approved.by);
+                    Reply::Noted
+                }
+                Err(refusal) => Reply::Refused(refusal),
+            }
+        } else {
+            self.execute(command)?
+        };
+        // A join token's holder may retry freely, so only the attempt that added the node is audited.
+        if !matches!(command, Command::RegisterNode(_)) || self.meta.nodes != nodes {
+            self.append_audit_event(&audited.by, event, &reply);
+        }
+        Ok(reply)
+    }
+
+    fn check_guards(
+        &mut self,
+        by: &str,
+        command: &Command,
+        event: &RecordAuditEvent,
+    ) -> Loaded<Option<Refusal>> {
+        let (policy, mut settings) = (self.policy_of(command)?, self.cluster_settings());
+        if self.has_edition(POLICY_SINCE) {
+            // First, so that a command that cannot run neither requests an approval nor uses one up.
+            if event.refused_by_lock || (self.is_locked() && self.is_guarded(&policy, |rules| rules.lock)?) {
+                return Ok(Some(Refusal::Locked));
+            }
+            let takes_name =
+                [AdminOp::CreateHub, AdminOp::RestoreHub, AdminOp::CreateLink].contains(&policy.operation);
+            if takes_name
+                && self.drill_reserving(&event.on)?.is_some_and(|it| it.by != by || !it.is_running())
+            {
+                return Ok(Some(Refusal::Exists));
+            }
+            // A plan that changes the approval rule is judged by the old one, whatever the order of its steps.
+            settings = self.before_plan.unwrap_or(settings);
+        }
+        let must_wait = settings.needs_approval
+            && self.is_guarded(&policy, |rules| rules.approval)?
+            && !self.take_approval(by, event)?;
+        Ok(must_wait.then_some(Refusal::NeedsApproval))
+    }
+
+    /// [`Command::policy`], relaxed where the current state shows that the change is harmless.
+    fn policy_of(&self, command: &Command) -> Loaded<Policy> {
+        let mut policy = command.policy();
+        if let Command::SetBackup(change) = command {
+            policy.operation = self.backup_operation(change)?;
+        } else if let Command::SetRecoveryPolicy(change) = command {
+            let before = self.row(&change.hub)?.and_then(|it| it.recovery);
+            policy.operation = change.policy.operation_after(before.as_deref());
+        }
+        Ok(policy)
+    }
+
+    fn is_locked(&self) -> bool {
+        self.cluster_settings().lock() == Lock::Locked && self.before_plan.is_none()
+    }
+
+    fn is_guarded(&self, policy: &Policy, guard: fn(Rules) -> Guard) -> Loaded<bool> {
+        let rules = policy.operation.rules();
+        if !guard(rules).applies(self.cluster_settings().edition()) {
+            return Ok(false);
+        }
+        match &policy.audit {
+            Some(event) if rules.scratch == Scratch::Exempt => Ok(!self.is_scratch(&event.on)?),
+            Some(_) | None => Ok(true),
+        }
+    }
+}
