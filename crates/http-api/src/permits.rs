@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use axum::extract::{MatchedPath, Request};
 use ingress::auth::ClientConnection;
 use node::credentials::AuthError;
-use runtime::auth::{Action, Denied, Principal, Resource, authorize, grants};
+use runtime::auth::{Action, Denied, Principal, Resource, authorize, authorize_somewhere};
 use runtime::observe::codes;
 use runtime::oidc::TokenError;
 
@@ -86,16 +86,7 @@ pub(crate) fn permit(caller: &Principal, need: Need, hub: &str) -> Result<(), De
         Node(action) => authorize(caller, action, Resource::Node),
         Hub(action) => authorize(caller, action, Resource::Hub(hub)),
         HubOr(one, other) => permit(caller, Hub(one), hub).or_else(|_| permit(caller, Hub(other), hub)),
-        Somewhere(action) => match caller {
-            Principal::Known(credential) => {
-                let granted = credential.oidc_grants.iter().find(|(role, _)| grants(*role).contains(&action));
-                let some = granted
-                    .map_or(credential.hubs.first(), |(_, hub)| hub.as_ref())
-                    .map_or("", String::as_str);
-                authorize(caller, action, Resource::Hub(some))
-            }
-            Principal::Local | Principal::Node(_) => authorize(caller, action, Resource::Node),
-        },
+        Somewhere(action) => authorize_somewhere(caller, action),
     }
 }
 

@@ -153,6 +153,14 @@ pub fn authorize(principal: &Principal, action: Action, resource: Resource<'_>) 
     if is_allowed { Ok(()) } else { Err(denied(principal, action, resource)) }
 }
 
+/// Whether `principal` may do `action` on at least one task hub.
+pub fn authorize_somewhere(principal: &Principal, action: Action) -> Result<(), Denied> {
+    let Principal::Known(credential) = principal else { return authorize(principal, action, Resource::Node) };
+    let granted = credential.oidc_grants.iter().find(|(role, _)| grants(*role).contains(&action));
+    let hub = granted.map_or(credential.hubs.first(), |(_, hub)| hub.as_ref());
+    authorize(principal, action, Resource::Hub(hub.map_or("", String::as_str)))
+}
+
 /// Whether `principal` may view, create and revoke a credential for these task hubs (empty means all). A
 /// principal cannot grant access beyond its own.
 pub fn authorize_credential(principal: &Principal, hubs: &[String]) -> Result<(), Denied> {
