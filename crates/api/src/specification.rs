@@ -10,7 +10,7 @@ use crate::json::whole_number;
 use crate::keyword::keywords;
 use crate::{
     BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
-    NodeCapacity, ServiceSpec,
+    IdReusePolicy, NodeCapacity, ServiceSpec,
 };
 
 operations! {
@@ -79,6 +79,25 @@ pub struct HubSpec {
     /// Changing it also requires the recovery-admin role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
+    /// Recovery policy.
+    /// Changing it also requires the recovery-admin role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoverySpec>,
+    /// What a start with the ID of a finished instance does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id_reuse_policy: Option<IdReusePolicy>,
+}
+
+/// The desired recovery policy. Omitted fields are unchanged.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RecoverySpec {
+    /// A duration such as `30m`, or `infinite`.
+    pub quorum_loss_wait: Option<String>,
+    /// Required with a finite wait.
+    pub accept_data_loss: bool,
+    /// An orchestration in another task hub, as `HUB/ORCHESTRATION`, or `none`.
+    pub handler: Option<String>,
 }
 
 /// The desired lease policy. Omitted fields are unchanged.

@@ -55,11 +55,13 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use engine::catalog;
+use engine::catalog::AdminOp;
 use engine::id::InstanceId;
 use ingress::auth::{Authenticator, ListenerAuth};
 use node::Node;
 use node::access::{audit_event, audited, barred};
 use node::credentials::AuthError;
+use operations::admin;
 use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::config;
 use runtime::observe::codes;
@@ -133,21 +135,42 @@ impl App {
     }
 
     /// Like [`Self::note`], for operations that must work without the catalog: falls back to the node's log.
-    async fn note_or_log(&self, verb: &str, hub: &str, what: &str) -> Result<(), Problem> {
+    ///
+    /// One that needs two-person approval has no fallback.
+    async fn note_or_log(&self, operation: AdminOp, hub: &str, what: &str) -> Result<(), Problem> {
         const AUDIT_WAIT: Duration = Duration::from_secs(1);
-        let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
-        if !matches!(
-            tokio::time::timeout(AUDIT_WAIT, self.note(verb, hub, what.to_owned())).await,
-            Ok(Ok(()))
-        ) {
-            tracing::warn!(code, by, deed = verb, hub, what, "could not confirm this event in the audit log");
+        let (rules, settings) = (operation.rules(), self.node()?.catalog().cached().cluster_settings);
+        let recording = self.note(operation, hub, what.to_owned());
+        if settings.needs_approval && rules.approval.applies(settings.edition()) {
+            return recording.await;
+        }
+        match tokio::time::timeout(AUDIT_WAIT, recording).await {
+            Ok(Ok(())) => {}
+            Ok(Err(refusal)) if *refusal.code() == codes::APPROVAL_MISSING => return Err(refusal),
+            Ok(Err(_)) | Err(_) => {
+                let (code, by) = (codes::CATALOG_SILENT.id, self.caller()?.name().to_owned());
+                tracing::warn!(
+                    code,
+                    by,
+                    deed = rules.verb,
+                    hub,
+                    what,
+                    "could not confirm this event in the audit log"
+                );
+            }
         }
         Ok(())
     }
 
-    /// Records an audit event under the caller's name.
-    async fn note(&self, verb: &str, on: &str, detail: String) -> Result<(), Problem> {
-        let noting = catalog::Command::RecordAuditEvent(audit_event(verb, on, &detail));
+    /// See [`admin::check_lock`].
+    async fn check_lock(&self, operation: AdminOp, on: &str, dry_run: bool) -> Result<(), Problem> {
+        let caller = self.caller()?;
+        Ok(admin::check_lock(self.node()?, operation, on, (!dry_run).then(|| caller.name())).await?)
+    }
+
+    /// Records an audit event under the caller's name. Fails if the operation's policy forbids it.
+    async fn note(&self, operation: AdminOp, on: &str, detail: String) -> Result<(), Problem> {
+        let noting = catalog::Command::RecordAuditEvent(audit_event(operation, on, &detail));
         match self.api.change_access(audited(self.caller()?.name(), noting)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),

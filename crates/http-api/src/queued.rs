@@ -7,6 +7,7 @@ use axum::Json as JsonBody;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use engine::catalog::AdminOp;
 use http::{HeaderValue, StatusCode};
 use node::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
 use runtime::auth::{Action, Resource};
@@ -106,7 +107,7 @@ async fn send(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, ("send-queued", "queued-sent"), Queued::send).await
+    decide(&app, number, (AdminOp::SendQueued, AdminOp::QueuedSent), Queued::send).await
 }
 
 /// Drops a queued write.
@@ -120,13 +121,13 @@ async fn drop_write(
     State(app): State<App>,
     NumberPath(number): NumberPath,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
-    decide(&app, number, ("drop-queued", "queued-dropped"), Queued::drop_write).await
+    decide(&app, number, (AdminOp::DropQueued, AdminOp::QueuedDropped), Queued::drop_write).await
 }
 
 async fn decide(
     app: &App,
     number: u64,
-    (intent, outcome): (&str, &str),
+    (intent, outcome): (AdminOp, AdminOp),
     how: fn(&Queued, u64) -> Result<bool, Trouble>,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
     let queued = app.node()?.queued();

@@ -6,6 +6,7 @@ use api::{
 };
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
+use engine::catalog::AdminOp;
 use http::StatusCode;
 use http::request::Parts;
 use operations::admin::planner::Step;
@@ -189,7 +190,7 @@ async fn restart(
             format!("service {name:?} has no instance on node {}", host.name),
         ));
     }
-    app.note_or_log("restart-service", &name, &host.name).await?;
+    app.note_or_log(AdminOp::RestartService, &name, &host.name).await?;
     if !hosting::restart(node, &name, host.id, StopMode::Graceful).await {
         return Err(Problem::new(
             &codes::OUTCOME_UNKNOWN,

@@ -5,12 +5,13 @@
 use api::{ApplyRequest, BreakLockRequest, ChangePlan, LockBroken, NewHub, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::{ApplyPlan, Audited, BreakLock, Command, CreateHub, Lock, Reply};
+use engine::catalog::{AdminOp, ApplyPlan, Audited, BreakLock, Command, CreateHub, Lock, Reply};
 use engine::time::Timestamp;
 use node::access::{audit_event, audited, barred};
 use node::cluster::leases::status::LeaseStatus;
 use node::layout::Layout;
 use operations::admin::planner::{self, Step};
+use operations::recovery;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -43,6 +44,13 @@ async fn apply(
     app.allow(Action::Administer, Resource::Node)?;
     let layout = app.node()?.layout().await?;
     let mut steps = planner::plan(&app, &layout, &new.specification).await?;
+    let policies = recovery::plan_policies(&layout.hubs, &new.specification)?;
+    if new.plan.is_some() && !policies.is_empty() {
+        app.allow(Action::Recover, Resource::Node)?;
+    }
+    // In cluster version 5, a new approval rule would already cover the steps after it.
+    let settings = steps.pop_if(|(_, commands)| matches!(commands[..], [Command::SetClusterSettings(_)]));
+    steps.extend(policies.into_iter().chain(settings));
     steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
     steps.extend(super::services::plan_specification(&app, &new.specification).await?);
     let mut planned = planner::summarize(&layout, &new.specification, &steps);
@@ -73,7 +81,7 @@ async fn apply(
 /// Attributes each command to the caller, preceded by an audit event for the plan.
 fn audited_commands(by: &str, plan: &str, steps: Vec<Step>) -> Vec<Audited> {
     let begun =
-        Command::RecordAuditEvent(audit_event("apply-plan", plan, &format!("{} changes", steps.len())));
+        Command::RecordAuditEvent(audit_event(AdminOp::ApplyPlan, plan, &format!("{} changes", steps.len())));
     let commands = steps.into_iter().flat_map(|(_, commands)| commands);
     let step = |command| Audited { by: by.to_owned(), command: Some(command), request: None };
     [begun].into_iter().chain(commands).map(step).collect()

@@ -1,6 +1,6 @@
 //! Builds audited commands and audit events, and maps the catalog's refusals to error codes.
 
-use engine::catalog::{self, Audited, RecordAuditEvent, Refusal};
+use engine::catalog::{self, AdminOp, Audited, RecordAuditEvent, Refusal};
 use runtime::observe::codes::{self, Code};
 
 /// Character limit of an audit event field, at up to four bytes each.
@@ -13,7 +13,7 @@ pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
 
 /// Builds the audit event of an operation outside the catalog. Overlong fields are truncated and
 /// identified by their hash, so that a long request cannot evade the audit log.
-pub fn audit_event(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
+pub fn audit_event(operation: AdminOp, on: &str, detail: &str) -> RecordAuditEvent {
     let cut = |text: &str| {
         if text.chars().nth(TEXT_CHARS_MAX).is_none() {
             return text.to_owned();
@@ -22,7 +22,12 @@ pub fn audit_event(verb: &str, on: &str, detail: &str) -> RecordAuditEvent {
         let kept = text.chars().take(TEXT_CHARS_MAX - hash.len() - 2);
         kept.chain("… ".chars()).chain(hash.chars()).collect()
     };
-    RecordAuditEvent { verb: verb.to_owned(), on: cut(on), detail: cut(detail), refused_by_lock: false }
+    RecordAuditEvent {
+        verb: operation.rules().verb.to_owned(),
+        on: cut(on),
+        detail: cut(detail),
+        refused_by_lock: false,
+    }
 }
 
 /// The error code of a refusal that can apply to any catalog change.
@@ -45,10 +50,10 @@ mod tests {
     #[test]
     fn overlong_fields_can_still_be_audited() {
         let RecordAuditEvent { verb, on, detail, .. } =
-            audit_event("purge", &"𝄞".repeat(5_000), &"x".repeat(5_000));
+            audit_event(AdminOp::Purge, &"𝄞".repeat(5_000), &"x".repeat(5_000));
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);
-        let other = audit_event("purge", "", &"x".repeat(5_001));
+        let other = audit_event(AdminOp::Purge, "", &"x".repeat(5_001));
         assert_ne!(other.detail, detail, "who approves of one does not approve of the other");
     }
 }

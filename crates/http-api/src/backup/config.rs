@@ -4,11 +4,11 @@ use api::{BackupChange, BackupDryRun, BackupLocation, BackupSpec, PlannedChange,
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::backup::{KEEP_DAYS, KEEP_DAYS_MAX, SetBackup};
-use engine::catalog::{Command, HubView};
+use engine::catalog::{AdminOp, Command, HubView};
 use node::HubError;
 use node::layout::Layout;
 use operations::admin::lookup::find_hub;
-use operations::admin::planner::{Step, check_unlocked};
+use operations::admin::planner::Step;
 use operations::backup::Location;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -72,11 +72,8 @@ async fn change(
     app.allow(Action::Recover, Resource::Node)?;
     let (service, layout) = (app.backup()?, app.node()?.layout().await?);
     operations::backup::require_edition(service.node()).await?;
-    if let Err(locked) = check_unlocked(&layout)
-        && !app.node()?.drills(None).await?.is_scratch(hub.as_deref().unwrap_or_default(), &layout.hubs)
-    {
-        return Err(locked.into());
-    }
+    let operation = if spec.to.is_empty() { AdminOp::DisableBackup } else { AdminOp::EnableBackup };
+    app.check_lock(operation, hub.as_deref().unwrap_or("*"), dry_run).await?;
     let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {
         Some(view) if view.deleted.is_some() => return Err(HubError::Deleted(view.name.clone()).into()),
         Some(view) => setting_of(view),

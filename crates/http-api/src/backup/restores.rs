@@ -9,7 +9,7 @@ use api::{
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
-use operations::admin::planner::check_unlocked;
+use engine::catalog::AdminOp;
 use operations::backup::restore::{ClusterRequest, HubsRequest, Prepared, Target};
 use operations::backup::{Selector, report};
 use runtime::auth::{Action, Resource};
@@ -48,11 +48,13 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
     app.allow(Action::Recover, Resource::Node)?;
     let hubs = targets(request.hubs, &selector(&app, "", &request.source)?)
         .map_err(|why| Problem::new(&codes::BODY_INVALID, why))?;
-    if let Err(locked) = check_unlocked(&app.node()?.layout().await?) {
-        let drills = app.node()?.drills(None).await?;
-        if !hubs.iter().all(|(_, Target::New(name) | Target::Replace(name))| drills.is_scratch(name, &[])) {
-            return Err(locked.into());
-        }
+    // Every restore begins with a plan, so this refusal is the one to audit.
+    for (_, target) in &hubs {
+        let (operation, name) = match target {
+            Target::New(name) => (AdminOp::RestoreHub, name),
+            Target::Replace(name) => (AdminOp::ReplaceHub, name),
+        };
+        app.check_lock(operation, name, false).await?;
     }
     let relative = request
         .source

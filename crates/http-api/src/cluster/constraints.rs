@@ -7,13 +7,12 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::placement::loads;
 use engine::catalog::{
-    Command, HubView, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy, SetReplication,
+    AdminOp, Command, HubView, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy, SetReplication,
 };
 use node::access::{audited, barred};
 use operations::admin::AdminError;
 use operations::admin::lookup::{find_hub, find_node};
 use operations::admin::placement::{self, change_blocker, policy_blocker};
-use operations::admin::planner::check_unlocked;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -56,7 +55,7 @@ async fn place(
         return Err(AdminError::PlacementRejected(why).into());
     }
     let after = HubView { placement: policy.clone(), ..hub.clone() };
-    check_unlocked(&layout)?;
+    app.check_lock(AdminOp::SetPlacement, &name, dry_run).await?;
     if !dry_run {
         let command = Command::SetPlacementPolicy(SetPlacementPolicy { name, policy });
         change_hub(&app, command).await?.map_err(not_changed)?;
@@ -98,7 +97,7 @@ async fn replicate(
         if !force && let Some(why) = change_blocker(&layout, hub, &after) {
             return Err(AdminError::PlacementRejected(why).into());
         }
-        check_unlocked(&layout)?;
+        app.check_lock(AdminOp::SetReplication, &name, dry_run).await?;
         // Omitted fields are sent as they were read. The version keeps them from undoing a concurrent change.
         let command = SetReplication { version: Some(layout.cluster_settings.version), ..(&after).into() };
         let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };

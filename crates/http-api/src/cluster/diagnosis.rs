@@ -3,6 +3,7 @@
 use api::{PartitionDiagnosis, RecoveryStatus, RestartReplicaQuery};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use engine::catalog::AdminOp;
 use node::cluster::restart::RestartError;
 use node::layout::VotersOf;
 use operations::admin::diagnosis::{self, find_partition};
@@ -82,7 +83,7 @@ async fn restart(
     if dry_run {
         return dump(State(app), PartitionPath(hub, number)).await;
     }
-    app.note_or_log("restart-replica", &hub, &format!("partition {number} on node {on}")).await?;
+    app.note_or_log(AdminOp::RestartReplica, &hub, &format!("partition {number} on node {on}")).await?;
     node.restart_replica(group, on, false).await?;
     dump(State(app), PartitionPath(hub, number)).await.map_err(Problem::after_change)
 }

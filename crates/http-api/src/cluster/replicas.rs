@@ -9,7 +9,6 @@ use axum::extract::State;
 use engine::catalog::{Command, PlaceReplicas, Reply};
 use node::access::audited;
 use node::layout::VotersOf;
-use operations::admin::planner::check_unlocked;
 use operations::admin::replicas;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -45,7 +44,7 @@ async fn add(
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let layout = app.api.layout_with(VotersOf::Hub(hub.clone())).await?;
     // Checked here because the catalog cannot distinguish this from an automatic move.
-    check_unlocked(&layout)?;
+    app.check_lock(AdminOp::AddReplica, &format!("{hub}/{number}"), dry_run).await?;
     let command = replicas::plan_add(&layout, &hub, number, &on, instead_of.as_deref())?;
     place(app, (hub, number), command, dry_run).await
 }

@@ -7,14 +7,13 @@ use api::{
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::catalog::placement::loads;
-use engine::catalog::{Command, NodeState, Refusal, RemoveNode, Reply, SetNodeState};
+use engine::catalog::{AdminOp, Command, NodeState, Refusal, RemoveNode, Reply, SetNodeState};
 use engine::id::{HubId, NodeId, PartitionId};
 use http::request::Parts;
 use node::access::audited;
 use node::cluster::leases::status::LeaseStatus;
 use node::layout::{Layout, VotersOf};
 use operations::admin::lookup::{find_hub, find_node};
-use operations::admin::planner::check_unlocked;
 use operations::admin::{AdminError, nodes, replicas, tolerance};
 use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};
@@ -123,7 +122,7 @@ async fn drain(
         // A draining node was already checked, forced or planned.
         let is_draining = found.state == NodeState::Draining;
         if !is_draining {
-            check_unlocked(&layout)?;
+            app.check_lock(AdminOp::DrainNode, &found.id.to_string(), draining.dry_run).await?;
             if !draining.force {
                 nodes::check_drain_safe(&layout, found).map_err(AdminError::from)?;
             }
@@ -191,6 +190,9 @@ async fn remove(
     let layout = app.api.layout_with(VotersOf::All).await?;
     let found = find_node(&layout, &node)?;
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
+    if nodes::check_removal_safe(&layout, found, false).is_err() {
+        app.note(AdminOp::ForceRemoveNode, &found.name, format!("node {}", found.id)).await?;
+    }
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
     let removed = convert::changed(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
@@ -257,9 +259,9 @@ async fn move_leader(
     if let Some(why) = replicas::cannot_lead(&layout, placement, node, &lease) {
         return Err(stays(why));
     }
-    app.note("move-leader", &hub, format!("partition {number} to {}", node.name)).await?;
+    app.note(AdminOp::MoveLeader, &hub, format!("partition {number} to {}", node.name)).await?;
     let has_moved = app.node()?.move_leader(group, node.id).await;
-    let outcome = if has_moved { "leader-moved" } else { "leader-stayed" };
+    let outcome = if has_moved { AdminOp::LeaderMoved } else { AdminOp::LeaderStayed };
     app.note(outcome, &hub, format!("partition {number}")).await.map_err(Problem::after_change)?;
     if !has_moved {
         let why = format!("{} did not become the leader: it is too far behind or unreachable", node.name);

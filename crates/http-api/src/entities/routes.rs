@@ -7,6 +7,7 @@ use api::WriteQueued;
 use api::{Done, Entity, EntityList, EntityQuery, Purged, SCHEMA, SignalQuery, UnlockQuery};
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
+use engine::catalog::AdminOp;
 use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent, TraceContext};
 use engine::id::EntityId;
 use engine::partition::command::{Command, DeleteEntity, ReleaseLock, RequestId, ResumeEntity, SignalEntity};
@@ -208,7 +209,8 @@ async fn unlock(
     let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
         return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false }));
     };
-    node.record_audit_event(app.caller()?.name(), audit_event("unlock-entity", &path.hub, &entity)).await?;
+    node.record_audit_event(app.caller()?.name(), audit_event(AdminOp::UnlockEntity, &path.hub, &entity))
+        .await?;
     let release = ReleaseLock { entity, request: repeat.request, section: lock.section };
     done(&app, path, Command::ReleaseLock(release)).await
 }

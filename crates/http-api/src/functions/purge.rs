@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::{Instance, Status};
 use axum::Json as JsonBody;
 use axum::extract::{Request, State};
+use engine::catalog::AdminOp;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
@@ -99,15 +100,15 @@ async fn many(
     }
     let result = match filter(&call)? {
         Some(filter) => {
-            app.note("purge", &hub, format!("begun: {filter:?}")).await?;
+            app.note(AdminOp::Purge, &hub, format!("begun: {filter:?}")).await?;
             let purged = purge_all(&app, hub.clone(), filter).await;
             if let Err(why) = &purged {
                 // Return the original error even if the audit log is also unavailable.
-                drop(app.note("purge-broke-off", &hub, why.detail().to_owned()).await);
+                drop(app.note(AdminOp::PurgeFailed, &hub, why.detail().to_owned()).await);
             }
             let result = purged.map_err(Problem::after_change)?;
             let count = result.instances_deleted;
-            app.note("purged", &hub, format!("{count} instances are gone"))
+            app.note(AdminOp::Purged, &hub, format!("{count} instances are gone"))
                 .await
                 .map_err(Problem::after_change)?;
             result

@@ -6,13 +6,12 @@ use api::{HubLease, LeaseReceiptList, MoveMode, NewLeaseMove, NewLeasePolicy, SC
 use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use engine::catalog::{Command, Lease, LeasePolicy, NoteReturn};
+use engine::catalog::{AdminOp, Command, Lease, LeasePolicy, NoteReturn};
 use engine::id::HubId;
 use http::StatusCode;
 use node::cluster::leases::status::LeaseStatus;
 use node::layout::Layout;
 use operations::admin::lease_policy::{check_new_sites, check_site, merge_policy, set_policy_command};
-use operations::admin::planner::check_unlocked;
 use operations::admin::{lease_move, lease_views};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -152,13 +151,13 @@ async fn policy(
     }
     // A no-op succeeds even in a locked cluster, so that a site drain can proceed.
     if wanted != lease.policy {
-        check_unlocked(&layout)?;
+        app.check_lock(AdminOp::SetLeasePolicy, &lease.hub.to_string(), is_dry).await?;
     }
     if is_dry || wanted == lease.policy {
         lease.policy = wanted;
     } else {
         if !lease.is_every_sites() && wanted.is_every_sites() {
-            app.note("let-every-site-work", &hub, String::new()).await?;
+            app.note(AdminOp::LetEverySiteWork, &hub, String::new()).await?;
         }
         lease = set_policy(&app, &layout, lease, wanted).await?;
     }

@@ -10,7 +10,7 @@ use api::InstanceQuery;
 use api::{BulkAction, BulkFailure, BulkRequest, BulkResult, InstanceCount, Reason, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::APPROVAL_SECONDS;
+use engine::catalog::{APPROVAL_SECONDS, AdminOp, Guard};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Resume, Rewind, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
@@ -123,19 +123,20 @@ async fn act(
         (BulkResult { matched, ..BulkResult::default() }, next)
     } else {
         if is_first {
-            // The verb `purge` is subject to two-person approval.
+            // An approval covers exactly this text.
             let with = if operation.recursive { ", with sub-orchestrations" } else { "" };
             let detail = format!("begun{with}: {}", head.uri.query().unwrap_or_default());
-            app.note(action.as_str(), hub.name(), detail).await?;
+            app.note(admin_op(action), hub.name(), detail).await?;
         }
         let page = lists::search(&hub, &search, Detail::Bare, from, limit).await?;
         let matches = page.items.into_iter().map(|(_, view)| view);
-        let matches =
-            matches.filter(|view| action != BulkAction::Purge || is_approved(view.completed, started));
+        let matches = matches.filter(|view| {
+            admin_op(action).rules().approval == Guard::Never || is_approved(view.completed, started)
+        });
         let result = operation.apply(&app, &hub, matches.collect()).await?;
         if action == BulkAction::Purge && page.next.is_none() {
             let detail = format!("the matches created before {} were purged", time(cutoff));
-            app.note("purged", hub.name(), detail).await.map_err(Problem::after_change)?;
+            app.note(AdminOp::Purged, hub.name(), detail).await.map_err(Problem::after_change)?;
         }
         (result, page.next)
     };
@@ -144,7 +145,18 @@ async fn act(
     Ok(JsonBody(BulkResult { schema: SCHEMA, created_before, next, ..result }))
 }
 
-/// A replayed cursor must not purge an instance that ended after the approval expired.
+fn admin_op(action: BulkAction) -> AdminOp {
+    match action {
+        BulkAction::Suspend => AdminOp::Suspend,
+        BulkAction::Resume => AdminOp::Resume,
+        BulkAction::Terminate => AdminOp::Terminate,
+        BulkAction::Rewind => AdminOp::Rewind,
+        BulkAction::Restart => AdminOp::Restart,
+        BulkAction::Purge => AdminOp::Purge,
+    }
+}
+
+/// A replayed cursor must not purge or restart an instance that ended after the approval expired.
 fn is_approved(completed: Option<Timestamp>, started: Timestamp) -> bool {
     completed.is_none_or(|at| at <= started.plus(Duration::from_secs(APPROVAL_SECONDS)))
 }

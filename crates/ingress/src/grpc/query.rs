@@ -231,17 +231,17 @@ pub(super) async fn purge(
             filter.runtime_status.dedup();
             // Two-person approval covers this text, so it must include every relevant parameter.
             let with = if recursive { ", with their sub-orchestrations" } else { "" };
-            note(&call, "purge", format!("begun: {filter:?}{with}")).await?;
+            note(&call, AdminOp::Purge, format!("begun: {filter:?}{with}")).await?;
             match purge_filtered(&call, &hub, filter, recursive).await {
                 Ok(purged) => {
-                    note(&call, "purged", format!("{} instances were purged", purged.0))
+                    note(&call, AdminOp::Purged, format!("{} instances were purged", purged.0))
                         .await
                         .map_err(status::in_part)?;
                     purged
                 }
                 Err(why) => {
                     // Return the original error even if the audit log is also unavailable.
-                    drop(note(&call, "purge-broke-off", why.message().to_owned()).await);
+                    drop(note(&call, AdminOp::PurgeFailed, why.message().to_owned()).await);
                     return Err(status::in_part(why));
                 }
             }
@@ -255,8 +255,8 @@ pub(super) async fn purge(
 
 /// Audits a purge by filter and its result. A purge by id is recorded in its partition instead, because it is frequent
 /// and must work while the catalog is unavailable.
-async fn note(call: &Call, verb: &str, detail: String) -> Result<(), Status> {
-    let audit_event = audit_event(verb, call.hub_name(), &detail);
+async fn note(call: &Call, operation: AdminOp, detail: String) -> Result<(), Status> {
+    let audit_event = audit_event(operation, call.hub_name(), &detail);
     let noted = call.shared.node.record_audit_event(call.principal.name(), audit_event).await;
     noted.map_err(|error| status::hub(&error))
 }

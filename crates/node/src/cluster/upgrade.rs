@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use api::UpgradeStatus;
 use engine::catalog::upgrade::{HOLD_VERB as HOLD, Upgrade};
-use engine::catalog::{AuditEventView, EDITION, Outcome};
+use engine::catalog::{AdminOp, AuditEventView, EDITION, Outcome};
 use partition::messages::Unavailable;
 
 use crate::access::audit_event;
 use crate::{HubError, Node};
 
-/// An audit verb. It is stored and read by later releases, so it never changes.
-const FINALIZE: &str = "finalize-upgrade";
+const FINALIZE: &str = AdminOp::FinalizeUpgrade.rules().verb;
 const PAGE: usize = 500;
 /// How long `finalize` waits for the catalog leader to raise the version.
 const RAISE_WAIT: Duration = Duration::from_secs(5);
@@ -82,13 +81,13 @@ impl Node {
 
     /// Holds the cluster version until [`Self::finalize_upgrade`].
     pub async fn hold_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.record_audit_event(by, audit_event(HOLD, "cluster", "")).await?;
+        self.record_audit_event(by, audit_event(AdminOp::HoldUpgrade, "cluster", "")).await?;
         Ok(self.upgrade_status().await?)
     }
 
     /// Lifts the hold. The version rises as soon as every node supports it.
     pub async fn finalize_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.record_audit_event(by, audit_event(FINALIZE, &this_version(), "")).await?;
+        self.record_audit_event(by, audit_event(AdminOp::FinalizeUpgrade, &this_version(), "")).await?;
         self.raise_edition(&self.layout().await?).await;
         let status = self.upgrade_status().await?;
         if status.version < EDITION && status.waiting_for.is_empty() {

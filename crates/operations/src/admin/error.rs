@@ -1,6 +1,5 @@
 //! Errors of admin operations and their stable codes.
 
-use engine::catalog::Refusal;
 use runtime::observe::codes::{self, Code};
 
 use super::nodes::{DrainBlocker, RemovalBlocker};
@@ -35,9 +34,6 @@ pub enum AdminError {
     /// A precondition of a lease move does not hold.
     #[error("{0}")]
     LeaseMoveRejected(String),
-    /// The change lock allows changes only through a plan.
-    #[error("{}", Refusal::Locked)]
-    Locked,
     /// Draining the node is unsafe.
     #[error(transparent)]
     Drain(#[from] DrainBlocker),
@@ -59,7 +55,7 @@ impl AdminError {
             Self::ImmutableField(_) => &codes::SPECIFICATION_CONTRADICTED,
             Self::ReplicaChangeRejected(_) => &codes::REPLICAS_STAY,
             Self::LeaseMoveRejected(_) => &codes::LEASE_CANNOT_MOVE,
-            Self::Locked => &codes::CLUSTER_LOCKED,
+
             Self::Drain(_) => &codes::NODE_CANNOT_DRAIN,
             Self::Removal(_) => &codes::NODE_IN_USE,
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{LeaseMoved, MoveMode, NewLeaseMove, SCHEMA};
-use engine::catalog::{Command, Lease, LeaseCause, LeaseChange, MoveLease, Party, Refusal, Reply};
+use engine::catalog::{AdminOp, Command, Lease, LeaseCause, LeaseChange, MoveLease, Party, Refusal, Reply};
 use engine::id::HubId;
 use futures_util::future::BoxFuture;
 use node::access::{audit_event, audited, barred};
@@ -105,7 +105,7 @@ async fn move_from(
     // Audit every forced move: without the partition checks, there may be unknown blockers.
     if new.mode == MoveMode::Forced {
         let detail = format!("{} to {}", describe_owner(status.lease.party()), describe_owner(party));
-        node.record_audit_event(caller.name(), audit_event("force-lease", hub, &detail)).await?;
+        node.record_audit_event(caller.name(), audit_event(AdminOp::ForceLease, hub, &detail)).await?;
     }
     let command = MoveLease {
         hub: status.lease.hub,

@@ -43,11 +43,7 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
     };
     let size =
         change.max_work_item.as_deref().map(|text| parse_item_bytes("max_work_item", text).or_else(invalid));
-    let id_reuse = change.id_reuse_policy.map(|policy| match policy {
-        api::IdReusePolicy::Inherit => IdReuse::Inherit,
-        api::IdReusePolicy::Reject => IdReuse::Reject,
-        api::IdReusePolicy::ReplaceFinished => IdReuse::ReplaceFinished,
-    });
+    let id_reuse = change.id_reuse_policy.map(id_reuse_of);
     let command = SetLimits {
         hub: hub.name.clone(),
         activity,
@@ -60,6 +56,14 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
         None => invalid(format!(
             "a task hub can limit {LIMITED_ACTIVITIES_MAX} activities; clear another one first"
         )),
+    }
+}
+
+pub(super) fn id_reuse_of(policy: api::IdReusePolicy) -> IdReuse {
+    match policy {
+        api::IdReusePolicy::Inherit => IdReuse::Inherit,
+        api::IdReusePolicy::Reject => IdReuse::Reject,
+        api::IdReusePolicy::ReplaceFinished => IdReuse::ReplaceFinished,
     }
 }
 

@@ -4,6 +4,7 @@
 //! read the state and propose the resulting commands. Nothing here depends on HTTP.
 
 pub mod audit;
+mod change_lock;
 pub mod convert;
 pub mod diagnosis;
 pub mod drills;
@@ -26,4 +27,5 @@ pub mod tolerance;
 pub mod warnings;
 mod workers;
 
+pub use change_lock::check_lock;
 pub use error::AdminError;

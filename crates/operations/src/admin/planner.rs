@@ -10,9 +10,9 @@ use api::{
 };
 use engine::catalog::placement::shortfall_of;
 use engine::catalog::{
-    ClusterSettings, Command, CreateHub, DeleteHub, HubView, Lease, LeasePolicy, Lock, Mode, NodeState,
-    NodeView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings, SetNodeCapacity,
-    SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
+    AdminOp, ClusterSettings, Command, CreateHub, DeleteHub, HubView, IdReuse, Lease, LeasePolicy, Lock,
+    Mode, NodeState, NodeView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET, Refusal, SetClusterSettings,
+    SetLimits, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
 use node::access::audit_event;
@@ -47,14 +47,6 @@ pub trait PlanContext: Sync {
 /// Length of a plan ID in hex digits.
 const NAME_DIGITS: usize = 32;
 
-/// Fails if the change lock is set. The catalog enforces it too, but a dry run never reaches the catalog.
-pub fn check_unlocked(layout: &Layout) -> Result<(), AdminError> {
-    match layout.cluster_settings.lock() {
-        Lock::Locked => Err(AdminError::Locked),
-        Lock::Open | Lock::Broken => Ok(()),
-    }
-}
-
 /// The description of a change and the commands that make it.
 pub type Step = (PlannedChange, Vec<Command>);
 
@@ -81,6 +73,7 @@ pub async fn plan<C: PlanContext>(
     }
     for (name, hub) in &wanted.hubs {
         steps.extend(plan_hub(context, &mut after, (name, hub)).await?);
+        steps.extend(plan_id_reuse(layout, name, hub));
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
@@ -138,6 +131,17 @@ fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
     }
     let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
     step(("undelete-hub", name), detail, None, undelete)
+}
+
+fn plan_id_reuse(layout: &Layout, name: &str, wanted: &HubSpec) -> Option<Step> {
+    let policy = wanted.id_reuse_policy.filter(|_| !wanted.deleted)?;
+    let before =
+        layout.hubs.iter().find(|it| it.name == name).map(|it| it.limits.id_reuse()).unwrap_or_default();
+    let after = Some(super::limits::id_reuse_of(policy)).filter(|it| *it != before)?;
+    let danger =
+        (after == IdReuse::ReplaceFinished).then(|| "a start can replace a finished instance".to_owned());
+    let set = SetLimits { hub: name.to_owned(), id_reuse: Some(after.into()), ..SetLimits::default() };
+    Some(step(("set-limits", name), format!("id reuse policy {policy}"), danger, Command::SetLimits(set)))
 }
 
 fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
@@ -209,7 +213,7 @@ fn to_every_site(hub: &str, (mut change, mut commands): Step) -> Step {
     let danger = "workers of every site receive the hub's work, without isolation";
     change.danger =
         Some(change.danger.map_or_else(|| danger.to_owned(), |other| format!("{other}; {danger}")));
-    commands.insert(0, Command::RecordAuditEvent(audit_event("let-every-site-work", hub, "")));
+    commands.insert(0, Command::RecordAuditEvent(audit_event(AdminOp::LetEverySiteWork, hub, "")));
     (change, commands)
 }
 

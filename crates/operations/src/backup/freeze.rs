@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use archive::link::frozen_by;
 use archive::objects::Claim;
-use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreJob};
 use engine::catalog::recovery::RecoveryJob;
+use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::BoxFuture;
 use node::access::audit_event;
@@ -37,7 +37,7 @@ impl BackupService {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let (_, hub) = self.node.current_hub(name).await?;
-            self.node.record_audit_event(by, audit_event("freeze-hub", name, "")).await?;
+            self.node.record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
             Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
         })
     }
@@ -99,7 +99,7 @@ impl BackupService {
             let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
             let detail =
                 format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
-            self.node.record_audit_event(by, audit_event("thaw-hub", name, &detail)).await?;
+            self.node.record_audit_event(by, audit_event(AdminOp::ThawHub, name, &detail)).await?;
             if let Some(origin) = &plan.supersedes {
                 let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
                 let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;

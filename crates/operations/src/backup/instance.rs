@@ -9,6 +9,7 @@ use std::time::Duration;
 use archive::show_time;
 use archive::stage::{Meter, Source, StagedTable};
 use bytes::Bytes;
+use engine::catalog::AdminOp;
 use engine::id::{EntityId, InstanceId};
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::command::Command;
@@ -117,8 +118,16 @@ impl InstanceRequest {
         };
         let (encoded, archive) = (command.encode_to_vec(), point.archive.id.clone());
         if !self.options.dry_run {
+            if command.replace && EntityId::is_meant(id) {
+                // The time as requested: a relative one resolves differently when the approved request is repeated.
+                let requested = self.options.source.at.as_deref().unwrap_or("its last purge");
+                let detail = format!("{id:?} to {requested} from archive {archive}");
+                node.record_audit_event(&self.by, audit_event(AdminOp::ReplaceEntity, hub.name(), &detail))
+                    .await?;
+            }
             let detail = format!("{id:?} to {at} from archive {archive}, replace: {}", command.replace);
-            node.record_audit_event(&self.by, audit_event("restore-instance", hub.name(), &detail)).await?;
+            node.record_audit_event(&self.by, audit_event(AdminOp::RestoreInstance, hub.name(), &detail))
+                .await?;
             for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
                 self.copy_value(hub, table, reference).await?;
             }

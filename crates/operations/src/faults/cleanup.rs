@@ -94,11 +94,19 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
         }
     }
     if !drill.store.is_empty()
+        && !is_folder_in_use(node, drill).await?
         && let Err(error) = stores.empty_location(&drill.store).await
     {
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
     }
     record(node, DrillStep::Cleaned(drill.id), CALLER).await.map(drop)
+}
+
+/// Whether a remaining hub, a link or the cluster default is backed up in the folder that has the drill's name.
+async fn is_folder_in_use(node: &Node, drill: &Drill) -> Result<bool, BackupError> {
+    let (hubs, backups) = (node.hubs().await?, node.backups().await?);
+    let others = backups.links.iter().map(|it| &it.url).chain(backups.default.iter().map(|it| &it.url));
+    Ok(hubs.iter().map(|it| &it.backup.url).chain(others).any(|url| url.contains(&drill.hub)))
 }
 
 fn export(node: &Node, all: &Drills) {

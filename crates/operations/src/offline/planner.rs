@@ -7,7 +7,9 @@ use archive::objects::ClusterRecovery;
 use control::Layout;
 use engine::catalog::recovery::{Founded, RecoveryJob, Trigger, recoveries};
 use engine::catalog::refound::{self, LINEAGE_LEAP, Refounding};
-use engine::catalog::{self, CATALOG, Command, EDITION, Lease, NodeState, NodeView, RecordAuditEvent};
+use engine::catalog::{
+    self, AdminOp, CATALOG, Command, EDITION, Lease, NodeState, NodeView, RecordAuditEvent,
+};
 use engine::id::{LogId, NodeId};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
@@ -150,9 +152,9 @@ impl Planner<'_> {
             abandoned: &self.request.abandon,
         };
         catalog.run(|rows| refound::found(rows, &refounding))?;
-        let event = |verb: &str, on: &str, detail: &str| {
+        let event = |operation: AdminOp, on: &str, detail: &str| {
             let (verb, on, detail) =
-                (verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
+                (operation.rules().verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
             Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail, refused_by_lock: false })
         };
         let detail = format!(
@@ -161,8 +163,8 @@ impl Planner<'_> {
             self.founder.name,
             self.dead_names().join(",")
         );
-        let commands = std::iter::once(event("recover-cluster", "cluster", &detail))
-            .chain(self.request.abandon.iter().map(|hub| event("abandon-hub", hub, "")))
+        let commands = std::iter::once(event(AdminOp::RecoverCluster, "cluster", &detail))
+            .chain(self.request.abandon.iter().map(|hub| event(AdminOp::AbandonHub, hub, "")))
             .chain(jobs.iter().cloned().map(Box::new).map(Command::BeginRecovery));
         for command in commands {
             catalog.execute(position, Timestamp::ZERO.plus(self.now), audited(BY, command))?;

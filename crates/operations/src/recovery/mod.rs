@@ -21,7 +21,7 @@ mod volatile;
 pub use decision::decide;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
-pub use policy::{describe_policy, set_policy};
+pub use policy::{describe_policy, plan_policies, set_policy};
 pub use receipt::receipt;
 pub use relations::broken_relations;
 pub use runner::spawn;

@@ -1,6 +1,7 @@
 //! Lists, resends and drops the messages that a recovery has parked.
 
 use api::{ParkedAction, ParkedMessage, ResolveParkedRequest};
+use engine::catalog::AdminOp;
 use engine::catalog::recovery::RECOVERY_SINCE;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
@@ -66,7 +67,11 @@ pub fn resolve_parked<'a>(
         let (resend, mut resolved) = (request.action == ParkedAction::Resend, Vec::new());
         node.record_audit_event(
             by,
-            audit_event(if resend { "resend-parked" } else { "drop-parked" }, name, &request.ids.join(",")),
+            audit_event(
+                if resend { AdminOp::ResendParked } else { AdminOp::DropParked },
+                name,
+                &request.ids.join(","),
+            ),
         )
         .await?;
         for message in chosen {

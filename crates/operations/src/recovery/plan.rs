@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::RecoverRequest;
 use engine::catalog::recovery::{PartitionRecovery, RECOVERY_SINCE, RecoveryJob, Selection, Trigger};
-use engine::catalog::{Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
+use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
 use engine::id::{LogId, NodeId, PartitionId};
 use engine::recovery::{Loss, Survivors};
 use futures_util::future::BoxFuture;
@@ -313,7 +313,7 @@ pub fn start<'a>(
         if plan.job.trigger() != Trigger::Automatic {
             let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
             let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
-            node.record_audit_event(by, audit_event("recover-partitions", name, &detail)).await?;
+            node.record_audit_event(by, audit_event(AdminOp::RecoverPartitions, name, &detail)).await?;
         }
         if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
             // Each node has either reported, which older versions cannot, or is attested dead.

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use api::{RecoveryPolicyChange, SCHEMA};
+use api::{PlannedChange, RecoveryPolicyChange, RecoverySpec, SCHEMA, Specification};
 use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 use engine::catalog::{Command, HubView};
 use engine::limits::NAME_BYTES_MAX;
 use futures_util::future::BoxFuture;
-use node::Node;
 use node::access::audited;
+use node::{HubError, Node};
 use runtime::observe::codes;
 
+use crate::admin::check_lock;
 use crate::admin::convert::parse_span;
+use crate::admin::planner::Step;
 use crate::backup::{BackupError, require_edition};
 
 const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -39,6 +41,8 @@ pub fn set_policy<'a>(
         let (hub, _) = node.current_hub(name).await?;
         let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
             .map_err(|why| BackupError::Recorded(&codes::RECOVERY_REFUSED, why))?;
+        let operation = policy.operation_after(hub.recovery.as_deref());
+        check_lock(node, operation, name, (!change.dry_run).then_some(by)).await?;
         if let (Some(handler), Some(_)) = (&policy.handler, &change.handler) {
             node.current_hub(&handler.hub).await?;
         }
@@ -50,6 +54,46 @@ pub fn set_policy<'a>(
     })
 }
 
+/// The steps for a specification's `recovery` keys. They must follow the steps that create hubs.
+pub fn plan_policies(hubs: &[HubView], wanted: &Specification) -> Result<Vec<Step>, BackupError> {
+    let find = |name: &str| hubs.iter().find(|it| it.name == name);
+    let will_exist = |name: &str| match wanted.hubs.get(name) {
+        Some(planned) => !planned.deleted,
+        None => find(name).is_some_and(|it| it.deleted.is_none()),
+    };
+    let mut steps = Vec::new();
+    for (name, hub) in wanted.hubs.iter().filter(|(_, hub)| !hub.deleted) {
+        let Some(RecoverySpec { quorum_loss_wait, accept_data_loss, handler }) = hub.recovery.clone() else {
+            continue;
+        };
+        let change = RecoveryPolicyChange { quorum_loss_wait, accept_data_loss, handler, dry_run: false };
+        let before = find(name).and_then(|it| it.recovery.as_deref().cloned()).unwrap_or_default();
+        let policy = changed(before.clone(), name, &change).map_err(|why| {
+            BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("hubs.{name}.recovery: {why}"))
+        })?;
+        if let Some(handler) =
+            policy.handler.as_ref().filter(|it| change.handler.is_some() && !will_exist(&it.hub))
+        {
+            return Err(HubError::NotFound(handler.hub.clone()).into());
+        }
+        if policy != before {
+            let shown = PlannedChange {
+                verb: policy.operation_after(Some(&before)).rules().verb.to_owned(),
+                on: name.clone(),
+                detail: policy.to_string(),
+                danger: policy
+                    .quorum_loss_wait
+                    .map(|_| "the cluster may discard acknowledged writes".to_owned()),
+            };
+            steps.push((
+                shown,
+                vec![Command::SetRecoveryPolicy(SetRecoveryPolicy { hub: name.clone(), policy })],
+            ));
+        }
+    }
+    Ok(steps)
+}
+
 fn changed(
     mut policy: RecoveryPolicy,
     hub: &str,
@@ -59,7 +103,7 @@ fn changed(
         policy.quorum_loss_wait =
             (!wait.eq_ignore_ascii_case("infinite")).then(|| parse_wait(wait)).transpose()?;
         if policy.quorum_loss_wait.is_some() && !change.accept_data_loss {
-            return Err("a finite wait lets the cluster discard acknowledged writes; to allow that, pass --accept-data-loss".to_owned());
+            return Err("a finite wait lets the cluster discard acknowledged writes; to allow that, pass --accept-data-loss (in a file, set accept_data_loss)".to_owned());
         }
     }
     if let Some(handler) = &change.handler {

@@ -3,13 +3,13 @@
 use api::{RollingUpgrade, UpgradeAction, UpgradeStatus};
 use control::upgrade::{Request, apply_request};
 use engine::catalog::upgrade::{Phase, Upgrade};
-use engine::catalog::{Lock, Refusal};
+use engine::catalog::{AdminOp, Refusal};
 use node::{HubError, Node};
 use runtime::observe::codes;
 
 use super::UpgradeError::Refused;
 use super::{UpgradeError, driver, observe, start, view};
-use crate::admin::AdminError;
+use crate::admin::check_lock;
 
 /// The cluster version, any hold, and the recent rolling upgrades.
 pub async fn status(node: &Node) -> Result<UpgradeStatus, UpgradeError> {
@@ -46,10 +46,8 @@ pub async fn intervene(
     };
     if request == Request::Rollback {
         start::check_unblocked(&upgrades, upgrade)?;
-        if upgrade.progress.phase() == Phase::Completed
-            && node.cluster_settings().await?.lock() == Lock::Locked
-        {
-            return Err(AdminError::Locked.into());
+        if upgrade.progress.phase() == Phase::Completed {
+            check_lock(node, AdminOp::RevertUpgrade, &upgrade.id.to_string(), Some(by)).await?;
         }
     }
     if request == Request::Abort && upgrade.holds_version() {

@@ -7,7 +7,7 @@ use control::Layout;
 use control::upgrade::update_members;
 use engine::catalog::services::{ChangeService, ServiceAction};
 use engine::catalog::upgrade::{BeginUpgrade, Policy, UPGRADES_SINCE, Upgrade};
-use engine::catalog::{Command, Lock, Refusal};
+use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
 use node::access::audited;
 use node::{HubError, Node};
@@ -16,8 +16,8 @@ use runtime::observe::codes;
 use super::UpgradeError::Refused;
 use super::workload::{self, Scope};
 use super::{UpgradeError, agent, health, observe, view};
-use crate::admin::AdminError;
 use crate::admin::convert::parse_span;
+use crate::admin::{AdminError, check_lock};
 use crate::hosting;
 
 const PERIOD_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -163,9 +163,7 @@ pub async fn upgrade_service(
         return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
     }
     let layout = Box::pin(node.layout()).await?;
-    if layout.cluster_settings.lock() == Lock::Locked {
-        return Err(AdminError::Locked.into());
-    }
+    check_lock(node, AdminOp::UpgradeService, name, (!request.dry_run).then_some(by)).await?;
     upgrade.previous = service.current;
     upgrade.target = service.versions.last().map_or(1, |it| it.number + 1).to_string();
     let seen = observe::of_service(node, &layout, &upgrade, &service).await;

@@ -134,4 +134,10 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     assert!(by("cid", "outlast approval list").succeeded().contains("remove-hub"));
     by("cid", "outlast approval give 1").succeeded();
     by("bob", remove).succeeded();
+
+    by("bob", "outlast backup enable orders --to $PWD/store").succeeded();
+    let disable = "outlast backup disable orders --yes";
+    assert!(by("bob", disable).failed_with(5).contains("OL-2083"));
+    by("cid", "outlast approval approve 2").succeeded();
+    by("bob", disable).succeeded();
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use engine::catalog::AdminOp;
 use engine::id::HubId;
 use engine::partition::command::Terminate;
 use partition::messages::Event;
@@ -199,7 +200,7 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     let found = second.node.known_hub("later").await.err();
     assert!(matches!(found, Some(HubError::Unavailable(_))), "it cannot know: {found:?}");
     assert!(
-        second.node.record_audit_event("ann", audit_event("look", "order", "")).await.is_err(),
+        second.node.record_audit_event("ann", audit_event(AdminOp::FreezeHub, "order", "")).await.is_err(),
         "it would be lost"
     );
     assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
@@ -249,7 +250,7 @@ async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
     for order in &orders {
         members[0]
             .node
-            .record_audit_event("ann", audit_event("look", order.as_str(), ""))
+            .record_audit_event("ann", audit_event(AdminOp::FreezeHub, order.as_str(), ""))
             .await
             .expect("it is written down");
         has_all(&members).await;
@@ -308,7 +309,10 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
     }
     let audit_events =
         members[0].node.audit_events(0, 100).await.expect("the two are a majority").audit_events;
-    assert_eq!(audit_events.iter().filter(|audit_event| audit_event.verb == "look").count(), orders.len());
+    assert_eq!(
+        audit_events.iter().filter(|audit_event| audit_event.verb == "freeze-hub").count(),
+        orders.len()
+    );
     drop(hub);
     for member in members {
         assert_eq!(found_on(&member.end(net).await).expect("it opens").quarantined, [].into());

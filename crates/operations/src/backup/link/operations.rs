@@ -8,7 +8,7 @@ use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State, froze
 use archive::objects::Descriptor;
 use archive::{Bucket, Error, Timeline, show_time};
 use engine::catalog::backup::{ChangeLink, JoinLink, LinkConfig, LinkStep};
-use engine::catalog::{Command, is_hub_name};
+use engine::catalog::{AdminOp, Command, is_hub_name};
 use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
@@ -18,6 +18,7 @@ use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
 use super::{CLAIMANT, Link, observed, refused, report};
+use crate::admin::check_lock;
 use crate::backup::report::millis;
 use crate::backup::{BackupError, BackupService, Location, require_edition};
 
@@ -122,6 +123,8 @@ impl BackupService {
                     "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
                 )));
             }
+            // Before the store is written.
+            check_lock(&self.node, AdminOp::CreateLink, hub, Some(by)).await?;
             let cluster = Some(backups.cluster)
                 .filter(|id| !id.is_empty())
                 .unwrap_or_else(|| hex::encode(self.stores.nonce()));
@@ -247,7 +250,8 @@ impl BackupService {
             let ignore_unreachable = options.ignore_unreachable;
             let detail =
                 format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
-            Box::pin(self.node.record_audit_event(by, audit_event("switch-over-link", hub, &detail))).await?;
+            Box::pin(self.node.record_audit_event(by, audit_event(AdminOp::SwitchOverLink, hub, &detail)))
+                .await?;
             let request =
                 Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
             Box::pin(self.start_request(link, State::Requested, request)).await
@@ -371,7 +375,7 @@ impl BackupService {
                 if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
             Box::pin(self.node.record_audit_event(
                 by,
-                audit_event("fail-over-link", hub, &format!("plan {}; {fence}", plan.plan)),
+                audit_event(AdminOp::FailOverLink, hub, &format!("plan {}; {fence}", plan.plan)),
             ))
             .await?;
             let request = Request { by: by.to_owned(), ..Request::default() };
@@ -386,7 +390,7 @@ impl BackupService {
             if link.record.state() == State::Ended {
                 return Ok(());
             }
-            Box::pin(self.node.record_audit_event(by, audit_event("delete-link", hub, &link.row.url)))
+            Box::pin(self.node.record_audit_event(by, audit_event(AdminOp::DeleteLink, hub, &link.row.url)))
                 .await?;
             self.append_record(&link, &link.record.next(State::Ended)).await
         })
@@ -401,8 +405,10 @@ impl BackupService {
     ) -> BoxFuture<'a, Result<(), BackupError>> {
         Box::pin(async move {
             let known = self.link(hub).await?;
-            Box::pin(self.node.record_audit_event(by, audit_event("force-delete-link", hub, &known.row.url)))
-                .await?;
+            Box::pin(
+                self.node.record_audit_event(by, audit_event(AdminOp::ForceDeleteLink, hub, &known.row.url)),
+            )
+            .await?;
             let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
                 Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
                     return self.append_record(&link, &link.record.next(State::Ended)).await;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use api::{ReplayOutcome, ReplayReceipt, ReplayRequest};
 use archive::stage::Meter;
 use archive::{Archive, Timeline, show_time};
-use engine::catalog::HubView;
 use engine::catalog::backup::CutPoint;
+use engine::catalog::{AdminOp, HubView};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::maintenance::Barrier;
@@ -100,7 +100,9 @@ impl BackupService {
                     archive.id,
                     positions.join(" ")
                 );
-                self.node.record_audit_event(by, audit_event("replay-backup", &target.name, &detail)).await?;
+                self.node
+                    .record_audit_event(by, audit_event(AdminOp::ReplayBackup, &target.name, &detail))
+                    .await?;
                 submit_all(&hub, &archive.id, &mut pending).await;
             }
             Ok(ReplayReceipt {

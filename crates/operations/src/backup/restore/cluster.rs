@@ -4,7 +4,7 @@ use archive::objects::{CatalogHub, CatalogSnapshot};
 use archive::{Error, Timeline, show_time};
 use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
 use engine::catalog::services::ServiceAction;
-use engine::catalog::{ApplyPlan, Audited, Command, SetClusterSettings};
+use engine::catalog::{AdminOp, ApplyPlan, Audited, Command, SetClusterSettings};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HUB_DEFAULT;
@@ -123,7 +123,7 @@ impl BackupService {
             let detail =
                 format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
             self.node
-                .record_audit_event(by, audit_event("restore-cluster", &snapshot.cluster, &detail))
+                .record_audit_event(by, audit_event(AdminOp::RestoreCluster, &snapshot.cluster, &detail))
                 .await?;
             let mut jobs = plan.earlier.clone();
             for hub in &plan.hubs {

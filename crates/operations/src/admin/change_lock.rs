@@ -1,0 +1,36 @@
+//! Applies the change lock to a request before its command reaches the catalog.
+
+use engine::catalog::{AdminOp, Guard, Lock, POLICY_SINCE, RecordAuditEvent, Refusal, Scratch};
+use futures_util::future::BoxFuture;
+use node::access::audit_event;
+use node::{HubError, Node};
+
+/// Fails if the lock forbids `operation` on the target `on`, and audits that under the name `by`.
+///
+/// Dry runs, for which `by` is `None`, need this, and so do requests that have effects before their command. It changes
+/// no replicated behaviour, so it does not wait for the cluster version of a rule.
+pub fn check_lock<'a>(
+    node: &'a Node,
+    operation: AdminOp,
+    on: &'a str,
+    by: Option<&'a str>,
+) -> BoxFuture<'a, Result<(), HubError>> {
+    Box::pin(async move {
+        let (rules, settings) = (operation.rules(), node.cluster_settings().await?);
+        if rules.lock == Guard::Never || settings.lock() != Lock::Locked {
+            return Ok(());
+        }
+        if rules.scratch == Scratch::Exempt && node.drills(None).await?.is_scratch(on, &node.hubs().await?) {
+            return Ok(());
+        }
+        if let Some(by) = by.filter(|_| settings.edition() >= POLICY_SINCE) {
+            let event = RecordAuditEvent {
+                refused_by_lock: true,
+                ..audit_event(operation, on, "the cluster is locked")
+            };
+            // The request is refused whether or not the catalog confirms the event.
+            drop(node.record_audit_event(by, event).await);
+        }
+        Err(HubError::Barred(Refusal::Locked))
+    })
+}
