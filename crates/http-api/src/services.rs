@@ -10,7 +10,7 @@ use engine::catalog::AdminOp;
 use http::StatusCode;
 use http::request::Parts;
 use operations::admin::planner::Step;
-use operations::hosting::{self, ServiceError, StopMode};
+use operations::hosting::{self, StopMode};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -43,15 +43,6 @@ impl<S: Send + Sync> FromRequestParts<S> for ServicePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         Ok(Self(path_values(parts, state).await?.remove("service").unwrap_or_default()))
-    }
-}
-
-impl From<ServiceError> for Problem {
-    fn from(error: ServiceError) -> Self {
-        match error {
-            ServiceError::Rejected(code, detail) => Self::new(code, detail),
-            ServiceError::Unavailable(why) => why.into(),
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use api::{
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
-use operations::upgrade::{self, UpgradeError};
+use operations::upgrade::{self};
 use runtime::auth::{Action, Resource};
 
 use super::App;
@@ -27,15 +27,6 @@ pub(super) fn routes() -> Vec<Route> {
         intervene => Need::Node(Action::Administer),
         intervene_in_service => Need::Node(Action::Deploy),
         next_step => Need::Node(Action::Read),
-    }
-}
-
-impl From<UpgradeError> for Problem {
-    fn from(error: UpgradeError) -> Self {
-        match error {
-            UpgradeError::Refused(code, detail) => Self::new(code, detail),
-            UpgradeError::Catalog(error) => Self::from(*error),
-        }
     }
 }
 

@@ -12,3 +12,5 @@ pub mod offline;
 pub mod recovery;
 pub mod unattended;
 pub mod upgrade;
+
+pub use procedures::OperationError;

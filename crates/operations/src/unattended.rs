@@ -12,12 +12,13 @@ use futures_util::future::BoxFuture;
 use node::Node;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use node::layout::{Layout, VotersOf};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::Supervisor;
 
 use crate::admin::nodes::check_removal_safe;
-use crate::backup::{BackupError, ObjectStores, set_backup};
+use crate::backup::{ObjectStores, set_backup};
 
 /// The actor in the audit log.
 const ACTOR: &str = "bootstrap";
@@ -59,7 +60,7 @@ impl Job for EnableBackup {
     }
 }
 
-async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), BackupError> {
+async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), OperationError> {
     if stores.node().backups().await?.default.is_none() {
         let command =
             stores.prepare_enable("", url, stores.node().config().bootstrap.backup_keep_days).await?;

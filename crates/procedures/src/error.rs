@@ -1,4 +1,4 @@
-//! Failures of backup and restore operations, with their error codes.
+//! The error type of backups, restores, recoveries, upgrades, services and drills.
 
 use archive::link::Failure;
 use node::HubError;
@@ -8,24 +8,24 @@ use runtime::observe::codes::{self, Code};
 /// Longest error text that is replicated or reported. Health reports allow 1,024 bytes.
 const BRIEF_BYTES_MAX: usize = 700;
 
-/// Why a backup operation failed.
+/// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupError {
+pub enum OperationError {
     /// The URL or the store settings are invalid.
     #[error("{0}")]
     Location(String),
     /// The hub of this name has no backup.
     #[error("backup is not enabled for task hub {0:?}")]
     Disabled(String),
-    /// A precondition does not hold; the text includes the next step.
+    /// A precondition of a restore or thaw does not hold; the text includes the next step.
     #[error("{0}")]
-    Refused(String),
+    RestoreRefused(String),
     /// Another cluster has taken over the hub of this name.
     #[error("another cluster was restored from the backup of task hub {0:?} and has taken it over")]
     Superseded(String),
-    /// A failure that another task recorded with [`Self::record`].
+    /// Any other failure, with its error code and message.
     #[error("{1}")]
-    Recorded(&'static Code, String),
+    Coded(&'static Code, String),
     /// The store or the archive failed.
     #[error(transparent)]
     Archive(#[from] archive::Error),
@@ -34,45 +34,43 @@ pub enum BackupError {
     Hub(Box<HubError>),
 }
 
-impl From<HubError> for BackupError {
+impl From<HubError> for OperationError {
     fn from(error: HubError) -> Self {
         Self::Hub(Box::new(error))
     }
 }
 
-impl From<Unavailable> for BackupError {
+impl From<Unavailable> for OperationError {
     fn from(error: Unavailable) -> Self {
         HubError::from(error).into()
     }
 }
 
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Self {
+impl From<OperationError> for Failure {
+    fn from(error: OperationError) -> Self {
         Self::Host(error.record())
     }
 }
 
-impl From<Failure> for BackupError {
+impl From<Failure> for OperationError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Store(error) => error.into(),
-            Failure::Host(text) => {
-                Self::recorded(&text).unwrap_or(Self::Recorded(&codes::LINK_REFUSED, text))
-            }
+            Failure::Host(text) => Self::recorded(&text).unwrap_or(Self::Coded(&codes::LINK_REFUSED, text)),
         }
     }
 }
 
-impl BackupError {
+impl OperationError {
     /// The error code. The API maps [`Self::Hub`] more precisely.
     pub fn code(&self) -> &'static Code {
         use archive::Error;
         match self {
             Self::Location(_) => &codes::BACKUP_URL_INVALID,
             Self::Disabled(_) => &codes::BACKUP_DISABLED,
-            Self::Refused(_) => &codes::RESTORE_REFUSED,
+            Self::RestoreRefused(_) => &codes::RESTORE_REFUSED,
             Self::Superseded(_) => &codes::HUB_SUPERSEDED,
-            Self::Recorded(code, _) => code,
+            Self::Coded(code, _) => code,
             Self::Archive(Error::Unavailable(_)) => &codes::BACKUP_STORE_UNAVAILABLE,
             Self::Archive(Error::Denied(_)) => &codes::BACKUP_STORE_DENIED,
             Self::Archive(Error::NoCreateOnly) => &codes::BACKUP_STORE_UNSUPPORTED,
@@ -96,6 +94,6 @@ impl BackupError {
     /// The inverse of [`Self::record`]; `None` for an empty text.
     pub fn recorded(text: &str) -> Option<Self> {
         let (code, message) = text.split_once(' ')?;
-        Some(Self::Recorded(codes::find(code).unwrap_or(&codes::RESTORE_FAILED), message.to_owned()))
+        Some(Self::Coded(codes::find(code).unwrap_or(&codes::RESTORE_FAILED), message.to_owned()))
     }
 }

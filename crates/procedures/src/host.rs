@@ -12,7 +12,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use partition::messages::Unavailable;
 use platform::Disk;
 
-use crate::BackupError;
+use crate::OperationError;
 
 /// The node on which a job runs. It may crash at any await point.
 #[expect(async_fn_in_trait, reason = "the simulator's futures are not `Send`")]
@@ -24,7 +24,7 @@ pub trait Host {
     /// Commits a catalog command. After an error it may still commit later.
     async fn change_catalog(&self, command: Command) -> Result<Reply, Unavailable>;
     /// Connects to a backup location.
-    fn bucket(&self, url: &str) -> Result<Bucket, BackupError>;
+    fn bucket(&self, url: &str) -> Result<Bucket, OperationError>;
     /// The table file from which the node founds a lineage.
     fn staged_path(&self, group: Group, lineage: Lineage) -> PathBuf;
     /// Runs `work`, which blocks on the disk and may read `source`.
@@ -35,7 +35,7 @@ pub trait Host {
         group: Group,
         source: Option<Archive>,
         work: Work<T>,
-    ) -> Result<T, BackupError>;
+    ) -> Result<T, OperationError>;
     /// Waits on the monotonic clock.
     async fn sleep(&self, duration: Duration);
 }
@@ -44,10 +44,10 @@ pub trait Host {
 #[expect(missing_debug_implementations, reason = "it holds only a closure")]
 pub struct Work<T>(Box<dyn FnOnce() -> Running<T> + Send>);
 
-type Running<T> = LocalBoxFuture<'static, Result<T, BackupError>>;
+type Running<T> = LocalBoxFuture<'static, Result<T, OperationError>>;
 
 impl<T: 'static> Work<T> {
-    pub(crate) fn new(work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static) -> Self {
+    pub(crate) fn new(work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static) -> Self {
         Self(Box::new(move || Box::pin(work())))
     }
 

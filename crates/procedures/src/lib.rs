@@ -12,5 +12,5 @@ pub mod recovery;
 pub mod restore;
 pub mod uploader;
 
-pub use error::BackupError;
+pub use error::OperationError;
 pub use host::{Host, Progress, Work};

@@ -19,7 +19,7 @@ use platform::Disk;
 use runtime::observe::codes;
 
 use crate::host::{staged_files, unless};
-use crate::{BackupError, Host, Progress, Work};
+use crate::{Host, OperationError, Progress, Work};
 
 /// Staging starts over after a store outage, until this attempt has failed.
 const ATTEMPTS_MAX: u64 = 3;
@@ -33,15 +33,15 @@ pub trait RestoreHost: Host {
     /// Reads a hub's app lease from the catalog.
     async fn lease(&self, hub: HubId) -> Result<Option<Lease>, Unavailable>;
     /// Freezes the partitions that have a quorum. Returns whether those are all.
-    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError>;
+    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, OperationError>;
     /// Freezes the partitions that have regained a quorum since, and fences the rest. This cannot be undone.
-    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError>;
+    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), OperationError>;
     /// Clears the freeze of an aborted restore. `hub thaw` clears it in a partition that has no quorum now.
-    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError>;
+    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), OperationError>;
 }
 
 /// Takes this node's next step. `job` must have been read after the previous round ended.
-pub async fn round(host: &impl RestoreHost, job: &RestoreJob) -> Result<Progress, BackupError> {
+pub async fn round(host: &impl RestoreHost, job: &RestoreJob) -> Result<Progress, OperationError> {
     let is_founder = job.node == host.id().0;
     if !is_founder || matches!(job.stage(), RestoreStage::Aborting | RestoreStage::Failed) {
         remove_staged(host, job).await?;
@@ -68,7 +68,7 @@ async fn report(
     Ok(if let Reply::Refused(refusal) = reply { Some(refusal) } else { None })
 }
 
-async fn attempt(host: &impl RestoreHost, mut job: RestoreJob) -> Result<(), BackupError> {
+async fn attempt(host: &impl RestoreHost, mut job: RestoreJob) -> Result<(), OperationError> {
     if report(host, &job, RestoreStep::Assign(job.node)).await?.is_some() {
         return Ok(());
     }
@@ -84,12 +84,14 @@ async fn attempt(host: &impl RestoreHost, mut job: RestoreJob) -> Result<(), Bac
                 tracing::info!(hub = job.hub.name, restore = job.id, "a task hub is restored and frozen");
                 return Ok(());
             };
-            BackupError::Recorded(
+            OperationError::Coded(
                 &codes::RESTORE_FAILED,
                 format!("the catalog refused the restored hub: {refusal}"),
             )
         }
-        Err(error @ BackupError::Archive(archive::Error::Unavailable(_))) if job.attempt < ATTEMPTS_MAX => {
+        Err(error @ OperationError::Archive(archive::Error::Unavailable(_)))
+            if job.attempt < ATTEMPTS_MAX =>
+        {
             return Err(error);
         }
         Err(error) => error,
@@ -123,7 +125,7 @@ async fn stage(
     host: &impl RestoreHost,
     job: &RestoreJob,
     meter: Arc<Meter>,
-) -> Result<Founding, BackupError> {
+) -> Result<Founding, OperationError> {
     let origin = job.origin.clone();
     let (archive, _) = host.bucket(&origin.url)?.open(&origin.archive).await?;
     let owner = job.hub.owner.clone().unwrap_or_default();
@@ -144,7 +146,7 @@ async fn stage(
     Ok(founding)
 }
 
-async fn remove_staged(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), BackupError> {
+async fn remove_staged(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), OperationError> {
     let (disk, paths) = (host.disk(), paths(host, job));
     let work = async move || {
         for file in staged_files(&*disk, &paths) {
@@ -156,7 +158,7 @@ async fn remove_staged(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), 
     host.write_staged(first_group(job), None, Work::new(work)).await
 }
 
-async fn close(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), BackupError> {
+async fn close(host: &impl RestoreHost, job: &RestoreJob) -> Result<(), OperationError> {
     let hubs = host.hubs().await?;
     if hubs.iter().any(|hub| hub.id.0 == job.replaces && hub.name == job.hub.name && hub.deleted.is_none()) {
         Box::pin(host.thaw_replaced(job)).await?;

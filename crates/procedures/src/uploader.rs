@@ -18,7 +18,7 @@ use partition::maintenance::MaintenanceStatus;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
-use crate::BackupError;
+use crate::OperationError;
 
 /// Upload intervals between two heartbeats: a minute by default.
 const HEARTBEAT_INTERVALS: u32 = 12;
@@ -40,7 +40,7 @@ pub trait Host {
     /// Monotonic time.
     fn monotonic(&self) -> Duration;
     /// Connects to the archive that `config` names.
-    fn archive(&self, config: &BackupConfig) -> Result<Archive, BackupError>;
+    fn archive(&self, config: &BackupConfig) -> Result<Archive, OperationError>;
     /// The local replica's status and its first unarchived entries, read in one step.
     fn retained(
         &self,
@@ -68,7 +68,7 @@ pub struct Uploader<'a, H> {
     /// The newest segment that this leader has seen in the store.
     tail: Option<Tail>,
     /// The outcome of a snapshot that the progress does not record yet. The caller sets it between rounds.
-    pub finished: Option<Result<Snapshot, BackupError>>,
+    pub finished: Option<Result<Snapshot, OperationError>>,
 }
 
 impl<'a, H: Host> Uploader<'a, H> {
@@ -114,14 +114,14 @@ impl<'a, H: Host> Uploader<'a, H> {
         self.current(self.host.retained(0).await?.0)
     }
 
-    async fn record(&self, progress: ArchiveProgress) -> Result<(), BackupError> {
+    async fn record(&self, progress: ArchiveProgress) -> Result<(), OperationError> {
         match self.host.propose(Operation::Progress(progress)).await? {
             Reply::Done => Ok(()),
             _ => Err(Unavailable::NotLeading.into()),
         }
     }
 
-    async fn try_round(&mut self) -> Result<Option<(Archive, u64)>, BackupError> {
+    async fn try_round(&mut self) -> Result<Option<(Archive, u64)>, OperationError> {
         let (status, mut snapshot) = (self.status().await?, None);
         let (archive, state) = (self.host.archive(&status.state.config)?, &status.state);
         let (now, every) = (self.host.monotonic(), self.interval);
@@ -147,7 +147,7 @@ impl<'a, H: Host> Uploader<'a, H> {
         &self,
         archive: &Archive,
         status: &MaintenanceStatus,
-    ) -> Result<MaintenanceStatus, BackupError> {
+    ) -> Result<MaintenanceStatus, OperationError> {
         let state = &status.state;
         if !state.freezes.iter().any(|it| it == FROZEN_SUPERSEDED) && archive.superseded().await?.is_some() {
             self.host.propose(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
@@ -178,7 +178,7 @@ impl<'a, H: Host> Uploader<'a, H> {
         archive: &Archive,
         index: u64,
         mut check_idle: bool,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<u64, OperationError> {
         loop {
             let (status, entries) = self.host.retained(self.segment_bytes).await?;
             let MaintenanceStatus { state, first_retained, pending_since, now, .. } = self.current(status)?;
@@ -220,7 +220,7 @@ impl<'a, H: Host> Uploader<'a, H> {
     }
 
     /// Records a finished snapshot, and clears the error of an earlier round unless another snapshot is due.
-    async fn advance_snapshot(&mut self, archive: &Archive) -> Result<Option<u64>, BackupError> {
+    async fn advance_snapshot(&mut self, archive: &Archive) -> Result<Option<u64>, OperationError> {
         let now = self.host.now();
         if let Some(snapshot) = self.finished.take().transpose()? {
             self.finished = Some(Ok(snapshot));
@@ -238,9 +238,9 @@ impl<'a, H: Host> Uploader<'a, H> {
     }
 
     /// Stores an error where every node can read it: once per code, and again for each caller who waits at a barrier.
-    async fn record_failure(&self, error: BackupError) -> Result<(), BackupError> {
+    async fn record_failure(&self, error: OperationError) -> Result<(), OperationError> {
         let status = self.status().await?;
-        if matches!(error, BackupError::Hub(_)) || !status.state.is_archiving() {
+        if matches!(error, OperationError::Hub(_)) || !status.state.is_archiving() {
             return Err(error);
         }
         let (progress, is_forked) = (&status.state.progress, error.code() == &codes::BACKUP_FORKED);

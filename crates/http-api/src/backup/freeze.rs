@@ -4,7 +4,8 @@ use api::{BackupDryRun, FreezeReceipt, SCHEMA, ThawQuery};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::partition::maintenance::FROZEN_MANUALLY;
-use operations::backup::{BackupError, Thaw};
+use operations::OperationError;
+use operations::backup::Thaw;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -103,6 +104,6 @@ fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
 }
 
 /// If one partition is unavailable, the others have still changed.
-fn partly_applied(error: BackupError) -> Problem {
-    if matches!(error, BackupError::Hub(_)) { Problem::from(error).after_change() } else { error.into() }
+fn partly_applied(error: OperationError) -> Problem {
+    if matches!(error, OperationError::Hub(_)) { Problem::from(error).after_change() } else { error.into() }
 }

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use api::BackupSource;
 use engine::time::Timestamp;
-use operations::backup::{BackupError, BackupService, Selector};
+use operations::OperationError;
+use operations::backup::{BackupService, Selector};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 use runtime::values::time::Time;
@@ -44,9 +45,9 @@ impl App {
     }
 }
 
-impl From<BackupError> for Problem {
-    fn from(error: BackupError) -> Self {
-        if let BackupError::Hub(error) = error {
+impl From<OperationError> for Problem {
+    fn from(error: OperationError) -> Self {
+        if let OperationError::Hub(error) = error {
             (*error).into()
         } else {
             Self::new(error.code(), error.to_string())

@@ -1,5 +1,6 @@
 //! Errors of admin operations and their stable codes.
 
+use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
 use super::nodes::{DrainBlocker, RemovalBlocker};
@@ -59,5 +60,11 @@ impl AdminError {
             Self::Drain(_) => &codes::NODE_CANNOT_DRAIN,
             Self::Removal(_) => &codes::NODE_IN_USE,
         }
+    }
+}
+
+impl From<AdminError> for OperationError {
+    fn from(error: AdminError) -> Self {
+        Self::Coded(error.code(), error.to_string())
     }
 }

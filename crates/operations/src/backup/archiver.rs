@@ -17,6 +17,7 @@ use node::{Hub, for_each_leadership};
 use partition::core::Partition;
 use partition::maintenance::{MaintenanceStatus, Signals};
 use partition::messages::Unavailable;
+use procedures::OperationError;
 use procedures::uploader::{Host, Uploader};
 use runtime::observe::codes::{self, Code};
 use runtime::tasks::propagate_panic;
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::events::FeedReporter;
-use super::{BackupError, BackupService, off_runtime};
+use super::{BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,7 +116,7 @@ impl Leader {
         }
     }
 
-    async fn snapshot(self, archive: Archive, index: u64) -> Result<Snapshot, BackupError> {
+    async fn snapshot(self, archive: Archive, index: u64) -> Result<Snapshot, OperationError> {
         let (_permit, partition) = (self.service.snapshots.acquire().await, self.partition);
         loop {
             if let Some(rows) = self
@@ -168,7 +169,7 @@ impl Host for Leader {
         self.service.node.platform().clock.monotonic()
     }
 
-    fn archive(&self, config: &BackupConfig) -> Result<Archive, BackupError> {
+    fn archive(&self, config: &BackupConfig) -> Result<Archive, OperationError> {
         self.service.node.faults.check_archive(Some(self.hub.id().0))?;
         let (bucket, id) = (self.service.stores.bucket(&config.url)?, config.archive.clone());
         Ok(Archive { bucket, id, lineage: self.hub.lineage().0, partitions: self.hub.partitions() })

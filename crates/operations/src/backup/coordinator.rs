@@ -9,11 +9,12 @@ use engine::catalog::{CreateHub, HubView};
 use engine::id::HubId;
 use futures_util::future::{BoxFuture, join_all};
 use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::publish::definition;
-use super::{BackupError, BackupService, is_in_use};
+use super::{BackupService, is_in_use};
 
 /// Changes within this time share one catalog snapshot.
 const BATCH_FOR: Duration = Duration::from_secs(1);
@@ -60,7 +61,11 @@ impl Job for Coordinator {
 }
 
 impl BackupService {
-    async fn publish_changes(&self, published: &mut Published, audit_number: u64) -> Result<(), BackupError> {
+    async fn publish_changes(
+        &self,
+        published: &mut Published,
+        audit_number: u64,
+    ) -> Result<(), OperationError> {
         let (mut hubs, leases) = (self.node.hubs().await?, self.node.leases().await?);
         let version = |hub: &HubView| (hub.backup.generation, definition(hub, &leases));
         hubs.retain(|hub| {

@@ -19,8 +19,9 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt, future, stream};
 use node::Hub;
 use partition::query;
+use procedures::OperationError;
 
-use super::{BackupError, BackupService, RestorePoint, Scratch, Selector, report};
+use super::{BackupService, RestorePoint, Scratch, Selector, report};
 
 /// Items of each kind that a report names, unless the caller asks for another number.
 pub const SAMPLES: usize = 20;
@@ -93,11 +94,11 @@ impl From<EntityView> for Item {
 
 impl Item {
     /// The name comes last in the id, so that ids are ordered as the partition lists them.
-    fn of_collection(partition: PartitionId, kind: Kind, it: &Collection) -> Result<Self, BackupError> {
+    fn of_collection(partition: PartitionId, kind: Kind, it: &Collection) -> Result<Self, OperationError> {
         let kind = if kind == Kind::Queue { "queue" } else { "dictionary" };
         let id = InstanceId::parse(&format!("partition {partition} {kind} {}", it.name));
         Ok(Self {
-            id: id.map_err(|why| BackupError::Refused(format!("{kind} {:?}: {why}", it.name)))?,
+            id: id.map_err(|why| OperationError::RestoreRefused(format!("{kind} {:?}: {why}", it.name)))?,
             execution: it.version.to_string(),
             summary: format!("count {}, {} B", it.count, it.bytes),
             updated: it.modified.into(),
@@ -106,7 +107,7 @@ impl Item {
 }
 
 impl Table<'_> {
-    async fn page(&mut self, cursor: Cursor) -> Result<(Vec<Item>, Option<Cursor>), BackupError> {
+    async fn page(&mut self, cursor: Cursor) -> Result<(Vec<Item>, Option<Cursor>), OperationError> {
         // Staged tables never suspend, and cancellation needs a suspension point.
         tokio::task::yield_now().await;
         Ok(match cursor {
@@ -172,9 +173,9 @@ impl Table<'_> {
         &mut self,
         start: Cursor,
         (partition, count): (PartitionId, u32),
-    ) -> impl Stream<Item = Result<Item, BackupError>> + Unpin {
+    ) -> impl Stream<Item = Result<Item, OperationError>> + Unpin {
         let pages = stream::try_unfold((self, Some(start)), |(table, cursor)| async move {
-            let Some(cursor) = cursor else { return Ok::<_, BackupError>(None) };
+            let Some(cursor) = cursor else { return Ok::<_, OperationError>(None) };
             let (items, next) = table.page(cursor).await?;
             Ok(Some((stream::iter(items.into_iter().map(Ok)), (table, next))))
         });
@@ -218,7 +219,7 @@ impl Comparison {
         table: &mut StagedTable,
         partition: PartitionId,
         count: u32,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), OperationError> {
         let others = match &self.other {
             Other::Live(hub) => hub.partition_ids().count(),
             Other::Staged(files) => files.len(),
@@ -269,7 +270,7 @@ async fn merge_collections(
     partition: PartitionId,
     found: &mut Differences,
     samples: usize,
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     let all = (PartitionId(0), 1);
     for kind in [Kind::Dictionary, Kind::Queue] {
         let start = Cursor::Collections(partition, kind, None);
@@ -279,11 +280,11 @@ async fn merge_collections(
 }
 
 async fn merge(
-    mut before: impl Stream<Item = Result<Item, BackupError>> + Unpin,
-    mut after: impl Stream<Item = Result<Item, BackupError>> + Unpin,
+    mut before: impl Stream<Item = Result<Item, OperationError>> + Unpin,
+    mut after: impl Stream<Item = Result<Item, OperationError>> + Unpin,
     found: &mut Differences,
     samples: usize,
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     let (mut left, mut right) = (before.try_next().await?, after.try_next().await?);
     loop {
         let order = match (&left, &right) {
@@ -343,7 +344,7 @@ fn record(found: &mut Differences, before: Option<&Item>, after: Option<&Item>, 
 pub(super) async fn open_sources<'a>(
     point: &'a RestorePoint,
     meter: &'a Meter,
-) -> Result<Vec<(PartitionId, Source<'a>)>, BackupError> {
+) -> Result<Vec<(PartitionId, Source<'a>)>, OperationError> {
     let mut sources = Vec::new();
     for (partition, at) in (0..).zip(&point.cut.points) {
         sources.push((PartitionId(partition), Source::open(&point.archive, partition, *at, meter).await?));
@@ -361,7 +362,7 @@ impl BackupService {
         against: Against,
         samples: usize,
         meter: Arc<Meter>,
-    ) -> BoxFuture<'a, Result<BackupDiff, BackupError>> {
+    ) -> BoxFuture<'a, Result<BackupDiff, OperationError>> {
         Box::pin(async move {
             let (point, scratch) = (Box::pin(self.restore_point(selector)).await?, self.scratch());
             let (other, against_hub, second) = match against {
@@ -415,7 +416,7 @@ mod tests {
     use super::*;
 
     /// Items written as `id=summary`.
-    fn items(text: &str) -> impl Stream<Item = Result<Item, BackupError>> + Unpin {
+    fn items(text: &str) -> impl Stream<Item = Result<Item, OperationError>> + Unpin {
         stream::iter(text.split_whitespace().map(|word| {
             let (id, summary) = word.split_once('=').unwrap();
             Ok(Item {

@@ -12,8 +12,9 @@ use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SU
 use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::layout::VotersOf;
+use procedures::OperationError;
 
-use super::{BackupError, BackupService, require_edition};
+use super::{BackupService, require_edition};
 
 /// How long a leader has to report its voters.
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
@@ -33,7 +34,7 @@ pub struct Thaw {
 
 impl BackupService {
     /// Stops all writes and work of a hub until it is thawed.
-    pub fn freeze<'a>(&'a self, name: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+    pub fn freeze<'a>(&'a self, name: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let (_, hub) = self.node.current_hub(name).await?;
@@ -43,7 +44,7 @@ impl BackupService {
     }
 
     /// Checks whether a hub can be thawed. Changes nothing.
-    pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, BackupError>> {
+    pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
@@ -53,10 +54,10 @@ impl BackupService {
             let reasons: BTreeSet<String> =
                 hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
             if reasons.contains(FROZEN_SUPERSEDED) {
-                return Err(BackupError::Superseded(name.to_owned()));
+                return Err(OperationError::Superseded(name.to_owned()));
             }
             if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} is frozen by a switchover or failover; see `outlast link status {name}`"
                 )));
             }
@@ -67,7 +68,7 @@ impl BackupService {
             {
                 let next = RecoveryJob::frozen_by(reason)
                     .map(|id| format!("`outlast recovery show {id}` gives the next step"));
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} is frozen by {reason}, which is still running; {}",
                     next.as_deref().unwrap_or("wait for it or cancel it")
                 )));
@@ -86,12 +87,12 @@ impl BackupService {
     }
 
     /// Executes a plan that the operator has confirmed.
-    pub fn thaw<'a>(&'a self, plan: &'a Thaw, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+    pub fn thaw<'a>(&'a self, plan: &'a Thaw, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let name = &plan.view.name;
             let (view, hub) = self.node.current_hub(name).await?;
             if view.id != plan.view.id {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "task hub {name:?} was replaced meanwhile; repeat the command"
                 )));
             }
@@ -104,7 +105,7 @@ impl BackupService {
                 let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
                 let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
                 if archive.supersede(&claim).await?.by != claim.by {
-                    return Err(BackupError::Superseded(name.clone()));
+                    return Err(OperationError::Superseded(name.clone()));
                 }
                 // Before the first write, so that the hub never runs without its backup.
                 if view.backup.is_enabled() {

@@ -10,9 +10,9 @@ use engine::id::{Lineage, NodeId};
 use engine::serving::Group;
 use node::Node;
 use partition::messages::Unavailable;
-use procedures::{Host, Work};
+use procedures::{Host, OperationError, Work};
 
-use super::{BackupError, ObjectStores, off_runtime};
+use super::{ObjectStores, off_runtime};
 
 /// The production [`Host`]. `restore::replaced` and `recovery::host` implement its two extensions.
 pub(crate) struct JobHost {
@@ -39,7 +39,7 @@ impl Host for JobHost {
         self.node.change_layout(command).await
     }
 
-    fn bucket(&self, url: &str) -> Result<Bucket, BackupError> {
+    fn bucket(&self, url: &str) -> Result<Bucket, OperationError> {
         self.stores.bucket(url)
     }
 
@@ -52,7 +52,7 @@ impl Host for JobHost {
         group: Group,
         source: Option<Archive>,
         work: Work<T>,
-    ) -> Result<T, BackupError> {
+    ) -> Result<T, OperationError> {
         // The thread holds the lock, because it may outlive a round that was cancelled or has panicked.
         let writing = self.stores.staging_lock(group).lock_owned().await;
         let work = async move || {

@@ -22,9 +22,10 @@ use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::{Hub, Node};
 use partition::payloads::{Apart, part_of};
+use procedures::OperationError;
 use prost::Message as _;
 
-use super::{BackupError, BackupService, RestorePoint, Selector, require_edition};
+use super::{BackupService, RestorePoint, Selector, require_edition};
 
 /// How long copied values wait for the import.
 const VALUES_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
@@ -43,11 +44,11 @@ pub struct InstanceRequest {
 }
 
 impl InstanceRequest {
-    fn refused(&self, why: &str) -> BackupError {
-        BackupError::Refused(format!("cannot restore {:?}: {why}", self.id.as_str()))
+    fn refused(&self, why: &str) -> OperationError {
+        OperationError::RestoreRefused(format!("cannot restore {:?}: {why}", self.id.as_str()))
     }
 
-    fn conflict(&self, refusal: Refusal) -> BackupError {
+    fn conflict(&self, refusal: Refusal) -> OperationError {
         self.refused(if refusal == Refusal::UsedEntities {
             "an orchestration holds its lock; try again once the lock is released"
         } else if refusal != Refusal::InstanceExists {
@@ -59,7 +60,7 @@ impl InstanceRequest {
         })
     }
 
-    fn not_exportable(&self, why: NotExportable, at: &str) -> BackupError {
+    fn not_exportable(&self, why: NotExportable, at: &str) -> OperationError {
         let other_ways =
             "choose another time with --at, or restore a copy of the hub with `outlast hub restore --as`";
         let cause = match why {
@@ -77,7 +78,7 @@ impl InstanceRequest {
     }
 
     /// Saves staging a partition in vain. The import checks again.
-    async fn check_id_is_free(&self, hub: &Hub) -> Result<(), BackupError> {
+    async fn check_id_is_free(&self, hub: &Hub) -> Result<(), OperationError> {
         let is_taken = match EntityId::parse(self.id.as_str()) {
             Ok(_) if self.options.replace => false,
             Ok(entity) => hub.entity(&entity, true).await?.is_some_and(|found| found.state.is_some()),
@@ -92,7 +93,7 @@ impl InstanceRequest {
         hub: &Hub,
         table: &mut StagedTable,
         point: &RestorePoint,
-    ) -> Result<api::InstanceRestore, BackupError> {
+    ) -> Result<api::InstanceRestore, OperationError> {
         let (id, at) = (self.id.as_str(), show_time(point.cut.at));
         let mut exported =
             table.view(|rows| import::export(rows, id))?.map_err(|why| self.not_exportable(why, &at))?;
@@ -149,7 +150,7 @@ impl InstanceRequest {
         hub: &Hub,
         table: &mut StagedTable,
         reference: Reference,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), OperationError> {
         let (apart, mut offset) = (Apart { keep: VALUES_KEPT_FOR, ..Apart::default() }, 0);
         for part in staged_value(table, reference)? {
             let command = part_of(reference, offset, part, apart);
@@ -159,7 +160,7 @@ impl InstanceRequest {
         Ok(())
     }
 
-    async fn submit(&self, hub: &Hub, command: Command) -> Result<(), BackupError> {
+    async fn submit(&self, hub: &Hub, command: Command) -> Result<(), OperationError> {
         if let Reply::Refused(refusal) = hub.ask_now(&self.id, command).await? {
             Err(self.conflict(refusal))
         } else {
@@ -200,7 +201,7 @@ impl BackupService {
         &self,
         request: InstanceRequest,
         meter: Arc<Meter>,
-    ) -> BoxFuture<'_, Result<api::InstanceRestore, BackupError>> {
+    ) -> BoxFuture<'_, Result<api::InstanceRestore, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
@@ -226,7 +227,7 @@ impl BackupService {
         &self,
         hub: &Hub,
         request: &InstanceRequest,
-    ) -> Result<RestorePoint, BackupError> {
+    ) -> Result<RestorePoint, OperationError> {
         let Some(purge) = hub.purges(Some(&request.id), 1).await?.pop() else {
             return Err(
                 request.refused("no purge of this id is recorded; pass --at with a time at which it existed")

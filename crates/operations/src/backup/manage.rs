@@ -11,9 +11,10 @@ use futures_util::future::{BoxFuture, join_all};
 use node::access::audited;
 use node::{Hub, Node};
 use partition::maintenance::MaintenanceStatus;
+use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
-use super::{BackupError, BackupService, Location, ObjectStores, archiver, require_edition};
+use super::{BackupService, Location, ObjectStores, archiver, require_edition};
 
 const BARRIER_POLL: Duration = Duration::from_millis(100);
 /// How long a status request waits for a partition's leader.
@@ -41,12 +42,12 @@ impl ObjectStores {
         hub: &'a str,
         url: &'a str,
         keep_days: u32,
-    ) -> BoxFuture<'a, Result<SetBackup, BackupError>> {
+    ) -> BoxFuture<'a, Result<SetBackup, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let (location, platform) = (url.parse::<Location>()?, self.node.platform());
             if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
-                return Err(BackupError::Location(format!(
+                return Err(OperationError::Location(format!(
                     "the retention period must be 1 to {KEEP_DAYS_MAX} days"
                 )));
             }
@@ -55,7 +56,7 @@ impl ObjectStores {
                 && std::path::absolute(&self.node.config().node.data_dir)
                     .is_ok_and(|data| directory.starts_with(data))
             {
-                return Err(BackupError::Location(
+                return Err(OperationError::Location(
                     "a backup inside the data directory would be lost with it".to_owned(),
                 ));
             }
@@ -80,7 +81,7 @@ pub fn set_backup<'a>(
     stores: &'a ObjectStores,
     command: SetBackup,
     by: &'a str,
-) -> BoxFuture<'a, Result<(), BackupError>> {
+) -> BoxFuture<'a, Result<(), OperationError>> {
     Box::pin(async move {
         let hub = command.hub.clone();
         let command = Command::SetBackup(SetBackup { nonce: stores.nonce(), ..command });
@@ -95,7 +96,7 @@ pub fn set_backup<'a>(
 }
 
 /// The current RPO, freezes and problems of a hub.
-pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBackup, BackupError>> {
+pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBackup, OperationError>> {
     Box::pin(async move {
         let (view, hub) = node.current_hub(name).await?;
         let asked = hub
@@ -122,12 +123,16 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
 
 impl BackupService {
     /// Returns once everything acknowledged before the call is restorable from the store alone.
-    pub fn create<'a>(&'a self, name: &'a str, barrier: Barrier) -> BoxFuture<'a, Result<Cut, BackupError>> {
+    pub fn create<'a>(
+        &'a self,
+        name: &'a str,
+        barrier: Barrier,
+    ) -> BoxFuture<'a, Result<Cut, OperationError>> {
         Box::pin(async move {
             let (view, hub) = self.node.current_hub(name).await?;
             let archive = self.stores.archive_of(&view)?;
             if !self.stores.publish_hub(name).await? {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
                 )));
             }
@@ -152,7 +157,7 @@ pub(super) async fn archive_barrier(
     view: &HubView,
     hub: &Hub,
     barrier: Barrier,
-) -> Result<Vec<u64>, BackupError> {
+) -> Result<Vec<u64>, OperationError> {
     hub.maintain_all(&Operation::Barrier(barrier)).await?;
     let barriers: Vec<u64> = hub.maintenance_of_all().await?.iter().map(|it| it.state.barrier).collect();
     for (partition, &index) in hub.partition_ids().zip(&barriers) {
@@ -160,13 +165,13 @@ pub(super) async fn archive_barrier(
             let state = hub.maintenance(partition).await?.state;
             let progress = &state.progress;
             if state.config.archive != view.backup.archive || hub.dispatch().is_closed() {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "task hub {:?} or its backup was changed meanwhile; repeat the command",
                     view.name
                 )));
             }
             if state.closed_archive == view.backup.archive {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "backup of {}/{partition} resumes when its recovery ends; see `outlast recovery list`",
                     view.name
                 )));
@@ -176,7 +181,7 @@ pub(super) async fn archive_barrier(
             {
                 break;
             }
-            if let Some(error) = BackupError::recorded(&progress.error)
+            if let Some(error) = OperationError::recorded(&progress.error)
                 .filter(|_| progress.is_forked || progress.failed_barrier >= index)
             {
                 return Err(error);

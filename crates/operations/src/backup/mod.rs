@@ -44,7 +44,7 @@ pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
 pub use manage::{HubBackup, set_backup, status};
 pub use object_stores::ObjectStores;
-pub use procedures::BackupError;
+use procedures::OperationError;
 pub(crate) use publish::awaits_takeover;
 pub use replay::Replay;
 pub use sources::{RestorePoint, Scratch, Selector};
@@ -92,7 +92,7 @@ impl BackupService {
         hub: &str,
         by: &str,
         command: catalog::Command,
-    ) -> Result<catalog::Reply, BackupError> {
+    ) -> Result<catalog::Reply, OperationError> {
         Ok(self.node.change_catalog(hub, node::access::audited(by, command)).await?)
     }
 
@@ -113,7 +113,7 @@ impl BackupService {
 }
 
 /// Refuses while a node may run a release that would skip maintenance commands.
-pub fn require_edition(node: &Node) -> BoxFuture<'_, Result<(), BackupError>> {
+pub fn require_edition(node: &Node) -> BoxFuture<'_, Result<(), OperationError>> {
     Box::pin(async move {
         if node.has_edition(BACKUP_SINCE).await? {
             Ok(())

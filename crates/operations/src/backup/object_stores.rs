@@ -9,9 +9,10 @@ use engine::catalog::HubView;
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::serving::Group;
 use node::Node;
+use procedures::OperationError;
 use tokio::sync::Semaphore;
 
-use super::{BackupError, TRANSFERS_MAX, off_runtime, store};
+use super::{TRANSFERS_MAX, off_runtime, store};
 
 /// Connects to object stores with a node's credentials, and limits how many archives the node stages at once.
 #[derive(Debug)]
@@ -38,26 +39,26 @@ impl ObjectStores {
         &self.node
     }
 
-    pub(super) fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, BackupError> {
+    pub(super) fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, OperationError> {
         self.clients.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)
     }
 
     /// Connects to a backup location.
-    pub fn bucket(&self, url: &str) -> Result<Bucket, BackupError> {
+    pub fn bucket(&self, url: &str) -> Result<Bucket, OperationError> {
         self.node.faults.check_archive(None)?;
         let store = self.client(url)?;
         Ok(Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) })
     }
 
     /// Deletes every object at a drill's scratch location.
-    pub(crate) async fn empty_location(&self, url: &str) -> Result<(), BackupError> {
+    pub(crate) async fn empty_location(&self, url: &str) -> Result<(), OperationError> {
         Ok(self.client(url)?.delete_all().await?)
     }
 
     /// The archive that a hub currently writes.
-    pub fn archive_of(&self, hub: &HubView) -> Result<Archive, BackupError> {
+    pub fn archive_of(&self, hub: &HubView) -> Result<Archive, OperationError> {
         if !hub.backup.is_enabled() {
-            return Err(BackupError::Disabled(hub.name.clone()));
+            return Err(OperationError::Disabled(hub.name.clone()));
         }
         Ok(Archive::of(hub, self.bucket(&hub.backup.url)?))
     }
@@ -79,8 +80,8 @@ impl ObjectStores {
     pub(super) async fn staging<T: Send + 'static>(
         &self,
         archive: &Archive,
-        work: impl AsyncFnOnce() -> Result<T, BackupError> + Send + 'static,
-    ) -> Result<T, BackupError> {
+        work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static,
+    ) -> Result<T, OperationError> {
         let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
         drop(retention::pin(archive, &pin.name, self.node.now()).await);
         let _permit = self.stagings.acquire().await;

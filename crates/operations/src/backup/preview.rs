@@ -14,9 +14,10 @@ use engine::partition::effect::Effect;
 use engine::partition::maintenance::overdue_timers;
 use engine::partition::{Cursor, outstanding};
 use engine::time::Timestamp;
+use procedures::OperationError;
 
 use super::diff::{Comparison, Other, PAGE_ROWS, SAMPLES, open_sources};
-use super::{BackupError, BackupService, RestorePoint};
+use super::{BackupService, RestorePoint};
 
 impl BackupService {
     /// Stages the cut one partition at a time, and compares it with the live hub called `name`.
@@ -25,7 +26,7 @@ impl BackupService {
         name: &str,
         point: RestorePoint,
         meter: Arc<Meter>,
-    ) -> Result<RestorePreview, BackupError> {
+    ) -> Result<RestorePreview, OperationError> {
         let (archive, scratch, now) = (point.archive.clone(), self.scratch(), self.now());
         let (live, mut preview) = (self.node.current_hub(name).await, RestorePreview::default());
         if live.as_ref().is_ok_and(|(view, _)| view.backup.archive != archive.id) {
@@ -35,7 +36,7 @@ impl BackupService {
             ));
         }
         let mut comparison =
-            live.map(|(_, hub)| Comparison::new(Other::Live(hub), SAMPLES)).map_err(BackupError::from);
+            live.map(|(_, hub)| Comparison::new(Other::Live(hub), SAMPLES)).map_err(OperationError::from);
         let work = async move || {
             for (partition, source) in open_sources(&point, &meter).await? {
                 let mut table = source.stage(&scratch.disk, &scratch.path).await?;

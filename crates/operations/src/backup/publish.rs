@@ -10,13 +10,14 @@ use engine::catalog::{
 use engine::partition::maintenance::Operation;
 use node::Hub;
 use partition::maintenance::MaintenanceStatus;
+use procedures::OperationError;
 use procedures::uploader::archive_not_found;
 
-use super::{BackupError, ObjectStores};
+use super::ObjectStores;
 
 impl ObjectStores {
     /// Uploads a hub's descriptor and configures its partitions. Returns `false` if that must wait for a thaw.
-    pub(super) async fn publish_hub(&self, name: &str) -> Result<bool, BackupError> {
+    pub(super) async fn publish_hub(&self, name: &str) -> Result<bool, OperationError> {
         let (view, hub) = self.node.current_hub(name).await?;
         if awaits_takeover(&view, &hub).await? {
             return Ok(false);
@@ -36,25 +37,25 @@ impl ObjectStores {
     }
 
     /// Starts an archive only in the cluster's own store, and never a second time: its segments would have no base.
-    async fn publish_descriptor(&self, view: &HubView) -> Result<(), BackupError> {
+    async fn publish_descriptor(&self, view: &HubView) -> Result<(), OperationError> {
         self.check_archives(std::slice::from_ref(view)).await?;
         self.check_store(&view.backup.url).await?;
         self.describe(view).await
     }
 
     /// Fails if the store at `url` is not the one to which this cluster's hubs have uploaded.
-    pub(super) async fn check_store(&self, url: &str) -> Result<(), BackupError> {
+    pub(super) async fn check_store(&self, url: &str) -> Result<(), OperationError> {
         self.check_archives(&self.hubs_backed_up_to(url).await?).await
     }
 
-    pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, BackupError> {
+    pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, OperationError> {
         let mut hubs = self.node.hubs().await?;
         hubs.retain(|hub| hub.deleted.is_none() && hub.backup.url == url);
         Ok(hubs)
     }
 
     /// Fails if one of the hubs has uploaded, and the store holds none of their archives.
-    async fn check_archives(&self, hubs: &[HubView]) -> Result<(), BackupError> {
+    async fn check_archives(&self, hubs: &[HubView]) -> Result<(), OperationError> {
         for view in hubs {
             if self.archive_of(view)?.exists().await? {
                 return Ok(());
@@ -75,7 +76,7 @@ impl ObjectStores {
         Ok(())
     }
 
-    pub(crate) async fn describe(&self, view: &HubView) -> Result<(), BackupError> {
+    pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
         let placements = self.node.placements(view.id).await?;
         let recovered_lineage =
             placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
@@ -92,7 +93,7 @@ impl ObjectStores {
     }
 
     /// Uploads a catalog snapshot to every location that a hub is backed up to, or to `only` that one.
-    pub(super) async fn publish_catalog(&self, only: Option<&str>) -> Result<(), BackupError> {
+    pub(super) async fn publish_catalog(&self, only: Option<&str>) -> Result<(), OperationError> {
         // Read first: the snapshot contains at least every change up to this event.
         let audit = self.node.audit_events(0, 1).await?.last;
         let (backups, settings) = (self.node.backups().await?, self.node.cluster_settings().await?);
@@ -130,7 +131,7 @@ impl ObjectStores {
 }
 
 /// Whether a cluster restore created the hub and no thaw has configured its partitions yet. A rehearsal must leave the bucket alone.
-pub(crate) async fn awaits_takeover(view: &HubView, hub: &Hub) -> Result<bool, BackupError> {
+pub(crate) async fn awaits_takeover(view: &HubView, hub: &Hub) -> Result<bool, OperationError> {
     if !view.origin.as_ref().is_some_and(|origin| origin.supersedes) {
         return Ok(false);
     }

@@ -10,9 +10,10 @@ use archive::{Cut, Error, Timeline, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
 use futures_util::future::BoxFuture;
+use procedures::OperationError;
 use runtime::observe::codes::Code;
 
-use super::{BackupError, BackupService, RestorePoint, Selector};
+use super::{BackupService, RestorePoint, Selector};
 
 /// Status matters most while the store is down, so it waits only briefly for the verification record.
 const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
@@ -22,7 +23,7 @@ pub(super) fn warning(code: &Code, detail: String) -> Warning {
 }
 
 pub(super) fn recorded(text: &str) -> Option<Warning> {
-    BackupError::recorded(text).map(|error| warning(error.code(), error.to_string()))
+    OperationError::recorded(text).map(|error| warning(error.code(), error.to_string()))
 }
 
 /// Rounds up, so that a bound stays a bound.
@@ -121,14 +122,14 @@ impl BackupService {
     pub fn report_archives<'a>(
         &'a self,
         selector: &'a Selector,
-    ) -> BoxFuture<'a, Result<ArchiveList, BackupError>> {
+    ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
         Box::pin(async move {
             let ((url, found), mut archives) = (self.archives(selector).await?, Vec::new());
             let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
             for (archive, descriptor) in found {
                 let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
                     Ok(ranges) => (ranges, None),
-                    Err(error) if Error::is_damage(&error) => (Vec::new(), Some(BackupError::from(error))),
+                    Err(error) if Error::is_damage(&error) => (Vec::new(), Some(OperationError::from(error))),
                     Err(error) => return Err(error.into()),
                 };
                 archives.push(BackupArchive {

@@ -10,8 +10,9 @@ use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 use node::Node;
 use platform::Disk;
+use procedures::OperationError;
 
-use super::{BackupError, BackupService, Location};
+use super::{BackupService, Location};
 
 const SCRATCH_PREFIX: &str = "scratch-";
 
@@ -72,7 +73,7 @@ pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
 }
 
 impl BackupService {
-    async fn hub_named(&self, name: &str) -> Result<Option<HubView>, BackupError> {
+    async fn hub_named(&self, name: &str) -> Result<Option<HubView>, OperationError> {
         Ok(self.node.hubs().await?.into_iter().find(|hub| hub.name == name))
     }
 
@@ -82,13 +83,13 @@ impl BackupService {
     pub async fn archives(
         &self,
         selector: &Selector,
-    ) -> Result<(String, Vec<(Archive, Descriptor)>), BackupError> {
+    ) -> Result<(String, Vec<(Archive, Descriptor)>), OperationError> {
         let (name, view, backups) =
             (&selector.hub, self.hub_named(&selector.hub).await?, self.node.backups().await?);
         let own = view.as_ref().map(|view| &view.backup).filter(|config| config.is_enabled());
         let url = selector.from.clone().or(own.map(|it| it.url.clone())).or(backups.default.map(|it| it.url));
         let url =
-            url.ok_or_else(|| BackupError::Disabled(name.clone()))?.parse::<Location>()?.url().to_owned();
+            url.ok_or_else(|| OperationError::Disabled(name.clone()))?.parse::<Location>()?.url().to_owned();
         let is_current = |id: &String| own.is_some_and(|config| config.archive == *id);
         let (bucket, mut found, mut unreadable) = (self.stores.bucket(&url)?, Vec::new(), None);
         let mut ids = bucket.archive_ids().await?;
@@ -117,7 +118,7 @@ impl BackupService {
                 format!("{} (started {})", it.archive, show_time(it.started.into()))
             };
             let choices = Vec::from_iter(found.iter().map(show)).join(", ");
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "several clusters back up a hub {name:?} to {url}; pass --archive with one of {choices}"
             )));
         }
@@ -127,9 +128,9 @@ impl BackupService {
     }
 
     /// Finds a cut. If the time is recent and the hub is running, its pending entries are uploaded first.
-    pub async fn restore_point(&self, selector: &Selector) -> Result<RestorePoint, BackupError> {
+    pub async fn restore_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
         let found = self.archived_point(selector).await;
-        let is_lacking = matches!(found, Err(BackupError::Archive(Error::NoRestorePoint(_))));
+        let is_lacking = matches!(found, Err(OperationError::Archive(Error::NoRestorePoint(_))));
         if is_lacking
             && selector.at.is_none_or(|at| at <= self.now())
             && Box::pin(self.create(&selector.hub, Barrier::default())).await.is_ok()
@@ -140,7 +141,7 @@ impl BackupService {
     }
 
     /// Finds a cut in what the store holds now.
-    pub async fn archived_point(&self, selector: &Selector) -> Result<RestorePoint, BackupError> {
+    pub async fn archived_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
         let (url, archives) = self.archives(selector).await?;
         let mut why = format!("{url} holds no backup of it");
         for (archive, descriptor) in archives {

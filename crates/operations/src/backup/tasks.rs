@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use archive::stage::Meter;
 use futures_util::FutureExt as _;
+use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use super::BackupError;
 use super::restore::Prepared;
 
 const RUNNING_MAX: usize = 32;
@@ -95,7 +95,7 @@ impl Tasks {
         &self,
         info: TaskInfo,
         work: impl Future<Output = Result<TaskOutput, (&'static Code, String)>> + Send + 'static,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), OperationError> {
         let mut tasks = self.unexpired();
         let running = || tasks.iter().filter(|task| task.is_running());
         let is_own = |task: &Task| task.info.owner == info.owner;
@@ -103,7 +103,7 @@ impl Tasks {
             || running().filter(|it| is_own(it)).count() >= RUNNING_PER_CALLER_MAX
         {
             let why = "too many backup tasks are running on this node; wait for one to end";
-            return Err(BackupError::Recorded(&codes::OVERLOADED, why.to_owned()));
+            return Err(OperationError::Coded(&codes::OVERLOADED, why.to_owned()));
         }
         if tasks.len() >= KEPT_MAX {
             // The caller's own results go first, so that a script does not evict another operator's plan.
@@ -141,12 +141,12 @@ impl Tasks {
         &self,
         id: &str,
         owner: &str,
-    ) -> Result<(TaskInfo, Option<Arc<TaskOutput>>), BackupError> {
+    ) -> Result<(TaskInfo, Option<Arc<TaskOutput>>), OperationError> {
         let (info, mut outcome) = {
             let tasks = self.unexpired();
             let task = tasks.iter().find(|task| task.info.id == id && task.info.owner == owner).ok_or_else(
                 || {
-                    BackupError::Recorded(
+                    OperationError::Coded(
                         &codes::BACKUP_TASK_NOT_FOUND,
                         format!("this node has no backup task {id:?}"),
                     )
@@ -157,7 +157,7 @@ impl Tasks {
         };
         drop(timeout(POLL_WAIT, outcome.wait_for(Option::is_some)).await);
         let output = outcome.borrow().clone().transpose();
-        Ok((info, output.map_err(|(code, why)| BackupError::Recorded(code, why))?))
+        Ok((info, output.map_err(|(code, why)| OperationError::Coded(code, why))?))
     }
 
     /// Cancels all tasks, which would otherwise keep a stopped node alive.

@@ -13,13 +13,14 @@ use engine::partition::view;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::observe::metrics::BackupReporter;
 use runtime::tasks::Supervisor;
 use tokio::sync::watch;
 
 use super::events::FeedReporter;
-use super::{BackupError, BackupService, RestorePoint, Selector, is_in_use};
+use super::{BackupService, RestorePoint, Selector, is_in_use};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often the catalog leader reads the verification records.
@@ -44,20 +45,20 @@ impl BackupService {
         &'a self,
         selector: &'a Selector,
         meter: Arc<Meter>,
-    ) -> BoxFuture<'a, Result<Verified, BackupError>> {
+    ) -> BoxFuture<'a, Result<Verified, OperationError>> {
         Box::pin(async move {
             let outcome = self.stage_and_check(selector, meter).await;
             let is_newest = selector.at.is_none() && selector.from.is_none() && selector.archive.is_none();
             let verdict = match &outcome {
                 Ok(verified) => Ok(verified.point.cut.at),
-                Err(error @ BackupError::Archive(_)) => Err(error.record()),
+                Err(error @ OperationError::Archive(_)) => Err(error.record()),
                 Err(_) => return outcome,
             };
             if is_newest
                 && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
                 && let Ok(archive) = self.stores.archive_of(&view)
             {
-                if matches!(&outcome, Err(BackupError::Archive(error)) if error.is_damage()) {
+                if matches!(&outcome, Err(OperationError::Archive(error)) if error.is_damage()) {
                     // The next verification asks again if this fails.
                     drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
                 }
@@ -69,7 +70,11 @@ impl BackupService {
         })
     }
 
-    async fn stage_and_check(&self, selector: &Selector, meter: Arc<Meter>) -> Result<Verified, BackupError> {
+    async fn stage_and_check(
+        &self,
+        selector: &Selector,
+        meter: Arc<Meter>,
+    ) -> Result<Verified, OperationError> {
         let (point, scratch) = (self.restore_point(selector).await?, self.scratch());
         let archive = point.archive.clone();
         let work = async move || {
@@ -90,7 +95,11 @@ impl BackupService {
     }
 
     /// Verifies a hub if that is due, and prunes once after each verification. Returns why the last one failed.
-    async fn maintain(&self, hub: &HubView, pruned: &mut Timestamp) -> Result<Option<String>, BackupError> {
+    async fn maintain(
+        &self,
+        hub: &HubView,
+        pruned: &mut Timestamp,
+    ) -> Result<Option<String>, OperationError> {
         let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let pause = if last.as_ref().is_some_and(|it| it.error.is_empty()) {
@@ -101,7 +110,7 @@ impl BackupService {
         if self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into()) >= pause {
             let selector = Selector { hub: hub.name.clone(), ..Selector::default() };
             if let Err(error) = self.verify(&selector, Arc::default()).await {
-                return if matches!(error, BackupError::Hub(_)) {
+                return if matches!(error, OperationError::Hub(_)) {
                     Err(error)
                 } else {
                     Ok(Some(error.record()))
@@ -125,7 +134,7 @@ impl BackupService {
         {
             match retention::prune(&archive, DAY * hub.backup.keep_days, self.now())
                 .await
-                .map_err(BackupError::from)
+                .map_err(OperationError::from)
             {
                 Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
                 Err(error) => {

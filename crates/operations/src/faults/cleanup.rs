@@ -15,12 +15,13 @@ use futures_util::future::BoxFuture;
 use node::Node;
 use node::access::audited;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::{record, stop};
 use crate::admin::drills::last_failure;
-use crate::backup::{BackupError, ObjectStores};
+use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in audit events.
@@ -62,7 +63,7 @@ impl Job for Cleanup {
     }
 }
 
-async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(), BackupError> {
+async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(), OperationError> {
     let node = stores.node();
     if drill.is_abandoned(node.now()) {
         record(node, DrillStep::Abandon(drill.id), CALLER).await?;
@@ -103,7 +104,7 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
 }
 
 /// Whether a remaining hub, a link or the cluster default is backed up in the folder that has the drill's name.
-async fn is_folder_in_use(node: &Node, drill: &Drill) -> Result<bool, BackupError> {
+async fn is_folder_in_use(node: &Node, drill: &Drill) -> Result<bool, OperationError> {
     let (hubs, backups) = (node.hubs().await?, node.backups().await?);
     let others = backups.links.iter().map(|it| &it.url).chain(backups.default.iter().map(|it| &it.url));
     Ok(hubs.iter().map(|it| &it.backup.url).chain(others).any(|url| url.contains(&drill.hub)))

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use node::Node;
 use node::faults::FaultEffect;
 use node::layout::Layout;
+use procedures::OperationError;
 use runtime::observe::codes;
 use tokio::time::timeout;
 
@@ -19,7 +20,7 @@ use super::agent::{self, Call, Status};
 use super::plan::{Cluster, Plan, validate};
 use super::record;
 use crate::admin::convert::time;
-use crate::backup::{self, BackupError, ObjectStores};
+use crate::backup::{self, ObjectStores};
 
 /// How long a restart may take to show in the replicas' reports.
 const ONSET: Duration = Duration::from_secs(3);
@@ -27,12 +28,12 @@ const CATALOG_WAIT: Duration = Duration::from_secs(3);
 /// After a cut has ended, sessions and an election come before the catalog responds.
 const RECONNECT_WAIT: Duration = Duration::from_secs(15);
 
-fn refused(why: String) -> BackupError {
-    BackupError::Recorded(&codes::FAULT_REFUSED, why)
+fn refused(why: String) -> OperationError {
+    OperationError::Coded(&codes::FAULT_REFUSED, why)
 }
 
-fn not_now(why: String) -> BackupError {
-    BackupError::Recorded(&codes::FAULT_UNSAFE, why)
+fn not_now(why: String) -> OperationError {
+    OperationError::Coded(&codes::FAULT_UNSAFE, why)
 }
 
 fn describe(fault: &Fault, now: Timestamp) -> api::Fault {
@@ -92,7 +93,11 @@ pub async fn list(node: &Node) -> FaultList {
 }
 
 /// Injects a fault, and returns once every node involved has confirmed it.
-pub async fn start(stores: &ObjectStores, request: &NewFault, by: &str) -> Result<api::Fault, BackupError> {
+pub async fn start(
+    stores: &ObjectStores,
+    request: &NewFault,
+    by: &str,
+) -> Result<api::Fault, OperationError> {
     let (node, seconds) = (stores.node(), validate(request).map_err(refused)?);
     backup::require_edition(node).await?;
     // Read first: the catalog refuses this fault if another starts after this read.
@@ -155,7 +160,7 @@ pub async fn start(stores: &ObjectStores, request: &NewFault, by: &str) -> Resul
         broadcast(node, Some(described.id)).await;
         let withdrawal = DrillStep::StopFault(StopFault { id: described.id, error: error.clone() });
         drop(timeout(CATALOG_WAIT, record(node, withdrawal, by)).await);
-        return Err(BackupError::Recorded(
+        return Err(OperationError::Coded(
             &codes::FAULT_FAILED,
             format!("fault {} was withdrawn: {error}", described.id),
         ));
@@ -164,7 +169,7 @@ pub async fn start(stores: &ObjectStores, request: &NewFault, by: &str) -> Resul
 }
 
 /// A single node is exempt from the quorum check, which protects volatile hubs in a cluster.
-fn check_volatile(layout: &Layout, request: &NewFault) -> Result<(), BackupError> {
+fn check_volatile(layout: &Layout, request: &NewFault) -> Result<(), OperationError> {
     let erases = request.kind == FaultKind::RestartNode && layout.nodes.len() == 1 && !request.force;
     match layout.hubs.iter().find(|hub| erases && hub.volatile) {
         Some(hub) => Err(refused(format!(
@@ -175,7 +180,7 @@ fn check_volatile(layout: &Layout, request: &NewFault) -> Result<(), BackupError
     }
 }
 
-async fn check_opt_in(node: &Node, cluster: &Cluster<'_>, plan: &Plan) -> Result<(), BackupError> {
+async fn check_opt_in(node: &Node, cluster: &Cluster<'_>, plan: &Plan) -> Result<(), OperationError> {
     let replies = broadcast(node, None).await;
     let involved = |enabled: Option<bool>| -> BTreeSet<NodeId> {
         plan.effects
@@ -187,7 +192,7 @@ async fn check_opt_in(node: &Node, cluster: &Cluster<'_>, plan: &Plan) -> Result
     };
     let (disabled, silent) = (involved(Some(false)), involved(None));
     if !disabled.is_empty() {
-        return Err(BackupError::Recorded(
+        return Err(OperationError::Coded(
             &codes::FAULTS_DISABLED,
             format!("faults.enabled is not set on {}", cluster.names(&disabled)),
         ));
@@ -204,7 +209,7 @@ async fn check_quorums(
     request: &NewFault,
     plan: &Plan,
     records: &Drills,
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     if request.force || request.kind.breaks_quorum() || plan.impaired.is_empty() || layout.nodes.len() == 1 {
         return Ok(());
     }
@@ -227,7 +232,7 @@ async fn check_quorums(
         .map_err(|why| not_now(format!("after {} of {}{also}, {why}", request.kind, plan.target)))
 }
 
-async fn check_backup(stores: &ObjectStores, name: &str) -> Result<(), BackupError> {
+async fn check_backup(stores: &ObjectStores, name: &str) -> Result<(), OperationError> {
     let status = backup::status(stores.node(), name).await?;
     let is_current = status.view.backup.is_enabled() && status.rpo.is_some() && status.problem.is_none();
     if is_current
@@ -271,10 +276,10 @@ async fn deliver(node: &Node, cluster: &Cluster<'_>, plan: &Plan, fault: &api::F
 }
 
 /// Ends a fault on the nodes first and records that afterwards, because the fault may have stopped the catalog.
-pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), BackupError> {
+pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), OperationError> {
     let replies = broadcast(node, Some(id)).await;
     let unconfirmed = |why: &str| {
-        BackupError::Recorded(
+        OperationError::Coded(
             &codes::FAULT_FAILED,
             format!("fault {id} is stopped on the reachable nodes, but {why}"),
         )
@@ -292,7 +297,7 @@ pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), BackupError> {
         .map_err(|_| unconfirmed("the catalog is unreachable"))?;
     let fault = records.faults.iter().find(|it| it.id == id);
     let fault = fault
-        .ok_or_else(|| BackupError::Recorded(&codes::FAULT_NOT_FOUND, format!("there is no fault {id}")))?;
+        .ok_or_else(|| OperationError::Coded(&codes::FAULT_NOT_FOUND, format!("there is no fault {id}")))?;
     if !fault.is_active(node.now()) {
         return Ok(());
     }

@@ -5,15 +5,16 @@ use engine::catalog::drills::{
     Drill, DrillState, DrillStep, Progress, REPORT_BYTES_MAX, StoredReport, UpdateDrill, is_scratch_name,
 };
 use node::Node;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::record;
 use crate::admin::convert::time;
 use crate::admin::drills::warnings;
-use crate::backup::{BackupError, Location};
+use crate::backup::Location;
 
-fn refused(why: impl Into<String>) -> BackupError {
-    BackupError::Recorded(&codes::DRILL_REFUSED, why.into())
+fn refused(why: impl Into<String>) -> OperationError {
+    OperationError::Coded(&codes::DRILL_REFUSED, why.into())
 }
 
 fn describe(drill: &Drill) -> api::Drill {
@@ -39,7 +40,7 @@ fn describe(drill: &Drill) -> api::Drill {
 }
 
 /// Running and recent drills.
-pub async fn list(node: &Node) -> Result<DrillList, BackupError> {
+pub async fn list(node: &Node) -> Result<DrillList, OperationError> {
     let all = node.drills(None).await?;
     Ok(DrillList {
         schema: SCHEMA,
@@ -49,16 +50,16 @@ pub async fn list(node: &Node) -> Result<DrillList, BackupError> {
 }
 
 /// One drill with its report.
-pub async fn show(node: &Node, id: u64) -> Result<api::Drill, BackupError> {
+pub async fn show(node: &Node, id: u64) -> Result<api::Drill, OperationError> {
     let all = node.drills(Some(id)).await?;
     let drill = all.drills.iter().find(|it| it.id == id).map(describe);
     let drill = drill
-        .ok_or_else(|| BackupError::Recorded(&codes::FAULT_NOT_FOUND, format!("there is no drill {id}")))?;
+        .ok_or_else(|| OperationError::Coded(&codes::FAULT_NOT_FOUND, format!("there is no drill {id}")))?;
     Ok(api::Drill { report: all.report.and_then(|it| serde_json::from_str(&it.json).ok()), ..drill })
 }
 
 /// Registers a drill, unless another drill or a fault is active.
-pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Drill, BackupError> {
+pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Drill, OperationError> {
     let NewDrill { kind, hub, store } = request;
     if !is_scratch_name(&hub) {
         return Err(refused("a scratch hub is named `drill-` and twelve hexadecimal digits"));
@@ -94,7 +95,7 @@ pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Dril
 }
 
 /// Renews or ends a drill. Repeating its end changes nothing.
-pub async fn update(node: &Node, id: u64, request: DrillUpdate, by: &str) -> Result<(), BackupError> {
+pub async fn update(node: &Node, id: u64, request: DrillUpdate, by: &str) -> Result<(), OperationError> {
     let report = request.report.as_ref();
     let (state, shown) = match report.map(|it| it.verdict) {
         Some(DrillVerdict::Pass) => (DrillState::Passed, api::DrillState::Passed),

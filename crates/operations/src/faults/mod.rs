@@ -15,10 +15,11 @@ use std::sync::Arc;
 use engine::catalog::Refusal;
 use engine::catalog::drills::DrillStep;
 use node::{HubError, Node};
+use procedures::OperationError;
 use runtime::tasks::Supervisor;
 
 pub use self::coordinator::{list, start, stop};
-use crate::backup::{BackupError, ObjectStores};
+use crate::backup::ObjectStores;
 
 /// Starts serving fault injection and cleaning up after drills. `grpc` holds the URLs of this node's listeners.
 pub fn spawn(stores: &Arc<ObjectStores>, grpc: Vec<String>, tasks: &Supervisor) {
@@ -27,7 +28,7 @@ pub fn spawn(stores: &Arc<ObjectStores>, grpc: Vec<String>, tasks: &Supervisor) 
 }
 
 /// Commits a step. Returns `false` if another change has overtaken it.
-async fn record(node: &Node, step: DrillStep, by: &str) -> Result<bool, BackupError> {
+async fn record(node: &Node, step: DrillStep, by: &str) -> Result<bool, OperationError> {
     let audit_as = step.audit_text().map(|_| by);
     match node.catalog().commit_step(step.into(), audit_as).await? {
         None => Ok(true),

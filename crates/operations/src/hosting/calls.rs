@@ -10,12 +10,13 @@ use engine::id::NodeId;
 use futures_util::future::join_all;
 use node::Node;
 use peers::node_calls::{self, NodeCall};
+use procedures::OperationError;
 use runtime::observe::codes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::agent::output::Page;
-use super::{Agent, ServiceError, find_host};
+use super::{Agent, find_host};
 
 /// Each variant of [`Call`] has its own response type.
 const CALL: NodeCall<Call, serde_json::Value> = NodeCall::json(node_calls::Service::Hosting);
@@ -92,9 +93,9 @@ pub async fn logs(
     node: &Node,
     service: &Service,
     query: &ServiceLogQuery,
-) -> Result<ServiceLogs, ServiceError> {
+) -> Result<ServiceLogs, OperationError> {
     let invalid =
-        || ServiceError::Rejected(&codes::CURSOR_INVALID, "the cursor is not from this operation".to_owned());
+        || OperationError::Coded(&codes::CURSOR_INVALID, "the cursor is not from this operation".to_owned());
     let mut offsets = parse_cursor(query.cursor.as_deref().unwrap_or_default()).ok_or_else(invalid)?;
     let hosts = match &query.node {
         Some(name) => vec![find_host(node, name)?],

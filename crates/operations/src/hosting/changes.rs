@@ -6,18 +6,19 @@ use engine::catalog::{Command, Refusal, Reply};
 use node::access::{audited, barred};
 use node::{HUB_DEFAULT, Node};
 use partition::messages::Unavailable;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::calls::survey;
-use super::{ServiceError, definition};
+use super::{definition, error};
 use crate::admin::AdminError;
 use crate::admin::planner::Step;
 
 /// Creates a service. A deleted one of the same name keeps its versions and gets a new one.
-pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, ServiceError> {
+pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, OperationError> {
     let NewService { name, instances, labels, run } = new;
     if instances == 0 {
-        return Err(ServiceError::invalid(
+        return Err(error::invalid(
             &name,
             "the instance count must be at least 1, or -1 for every eligible node",
         ));
@@ -27,10 +28,7 @@ pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, S
     let revision = match services.iter().find(|it| it.name == name) {
         Some(old) if old.deleted.is_some() => old.revision,
         Some(_) => {
-            return Err(ServiceError::conflict(
-                &name,
-                "already exists; change it with `outlast service upgrade`",
-            ));
+            return Err(error::conflict(&name, "already exists; change it with `outlast service upgrade`"));
         }
         None => 0,
     };
@@ -43,10 +41,15 @@ pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, S
 }
 
 /// Changes the instance count or the required labels.
-pub async fn scale(node: &Node, name: &str, scale: ServiceScale, by: &str) -> Result<Service, ServiceError> {
+pub async fn scale(
+    node: &Node,
+    name: &str,
+    scale: ServiceScale,
+    by: &str,
+) -> Result<Service, OperationError> {
     let service = read(node, name).await?;
     if service.deleted.is_some() {
-        return Err(ServiceError::conflict(name, "is deleted; start it with `outlast service undelete`"));
+        return Err(error::conflict(name, "is deleted; start it with `outlast service undelete`"));
     }
     let mut command = ChangeService::of(&service, ServiceAction::Update);
     command.instances = scale.instances.unwrap_or(command.instances);
@@ -56,7 +59,7 @@ pub async fn scale(node: &Node, name: &str, scale: ServiceScale, by: &str) -> Re
 }
 
 /// Stops a service. With `purge`, also removes it from the catalog.
-pub async fn delete(node: &Node, name: &str, purge: bool, by: &str) -> Result<Service, ServiceError> {
+pub async fn delete(node: &Node, name: &str, purge: bool, by: &str) -> Result<Service, OperationError> {
     let mut service = read(node, name).await?;
     let command =
         ChangeService::of(&service, if purge { ServiceAction::Purge } else { ServiceAction::Delete });
@@ -68,7 +71,7 @@ pub async fn delete(node: &Node, name: &str, purge: bool, by: &str) -> Result<Se
 }
 
 /// Starts a deleted service again.
-pub async fn undelete(node: &Node, name: &str, by: &str) -> Result<Service, ServiceError> {
+pub async fn undelete(node: &Node, name: &str, by: &str) -> Result<Service, OperationError> {
     let service = read(node, name).await?;
     if service.deleted.is_none() {
         return Ok(service);
@@ -77,7 +80,7 @@ pub async fn undelete(node: &Node, name: &str, by: &str) -> Result<Service, Serv
 }
 
 /// The steps that bring the services to a specification.
-pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, ServiceError> {
+pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, OperationError> {
     let (mut services, mut steps) = (node.services().await?, Vec::new());
     for (name, spec) in &wanted.services {
         let Some(command) = difference(name, services.iter().find(|it| it.name == *name), spec)? else {
@@ -102,7 +105,7 @@ fn difference(
     name: &str,
     known: Option<&Service>,
     spec: &ServiceSpec,
-) -> Result<Option<ChangeService>, ServiceError> {
+) -> Result<Option<ChangeService>, OperationError> {
     if spec.deleted {
         return Ok(known
             .filter(|it| it.deleted.is_none())
@@ -112,7 +115,7 @@ fn difference(
         Some(known) if known.deleted.is_some() => ChangeService::of(known, ServiceAction::Undelete),
         Some(known) => ChangeService::of(known, ServiceAction::Update),
         None if spec.instances.is_none() => {
-            return Err(ServiceError::invalid(name, "a new service needs `instances`"));
+            return Err(error::invalid(name, "a new service needs `instances`"));
         }
         None => ChangeService {
             name: name.to_owned(),
@@ -122,7 +125,7 @@ fn difference(
     };
     let before = known.and_then(Service::definition).cloned().unwrap_or_else(definition::defaults);
     let after =
-        definition::merge(&before, &spec.run).map_err(|why| ServiceError::invalid(name, &why.to_string()))?;
+        definition::merge(&before, &spec.run).map_err(|why| error::invalid(name, &why.to_string()))?;
     let command = ChangeService {
         instances: spec.instances.unwrap_or(unchanged.instances),
         labels: spec.labels.as_ref().unwrap_or(&unchanged.labels).clone(),
@@ -143,25 +146,22 @@ fn danger(command: &ChangeService) -> Option<&'static str> {
     }
 }
 
-async fn read(node: &Node, name: &str) -> Result<Service, ServiceError> {
-    node.services().await?.into_iter().find(|it| it.name == name).ok_or_else(|| ServiceError::not_found(name))
+async fn read(node: &Node, name: &str) -> Result<Service, OperationError> {
+    node.services().await?.into_iter().find(|it| it.name == name).ok_or_else(|| error::not_found(name))
 }
 
 /// Explains what the catalog would only refuse.
-fn check(services: &[Service], command: &ChangeService) -> Result<(), ServiceError> {
+fn check(services: &[Service], command: &ChangeService) -> Result<(), OperationError> {
     let name = &command.name;
-    command.validate().map_err(|rule| ServiceError::invalid(name, rule))?;
+    command.validate().map_err(|rule| error::invalid(name, rule))?;
     if command.revision == 0 && services.len() >= SERVICES_MAX {
-        return Err(ServiceError::conflict(
+        return Err(error::conflict(
             name,
             "exceeds the limit of 100; remove one with `outlast service delete --purge`",
         ));
     }
     if command.conflicts_with_upgrade() && services.iter().any(|it| it.name == *name && it.upgrading) {
-        return Err(ServiceError::conflict(
-            name,
-            "is being upgraded; wait, or run `outlast upgrade rollback`",
-        ));
+        return Err(error::conflict(name, "is being upgraded; wait, or run `outlast upgrade rollback`"));
     }
     Ok(())
 }
@@ -171,7 +171,7 @@ async fn check_hub(
     node: &Node,
     command: &ChangeService,
     planned: &Specification,
-) -> Result<(), ServiceError> {
+) -> Result<(), OperationError> {
     let Some(hub) = command.definition.as_ref().map(|it| &it.hub) else { return Ok(()) };
     let is_expected =
         hub == HUB_DEFAULT || node.config().hubs.create_on_use || planned.hubs.contains_key(hub);
@@ -181,7 +181,7 @@ async fn check_hub(
     Err(AdminError::HubNotFound(format!("there is no task hub {hub:?}")).into())
 }
 
-async fn check_hosting_enabled(node: &Node) -> Result<(), ServiceError> {
+async fn check_hosting_enabled(node: &Node) -> Result<(), OperationError> {
     if !node.has_edition(SERVICES_SINCE).await? {
         return Err(refused(Refusal::NodesOlder));
     }
@@ -190,21 +190,21 @@ async fn check_hosting_enabled(node: &Node) -> Result<(), ServiceError> {
     {
         return Ok(());
     }
-    Err(ServiceError::Rejected(
+    Err(OperationError::Coded(
         &codes::HOSTING_DISABLED,
         "no reachable node has hosting.enabled set".to_owned(),
     ))
 }
 
-fn refused(refusal: Refusal) -> ServiceError {
-    ServiceError::Rejected(barred(refusal), refusal.to_string())
+fn refused(refusal: Refusal) -> OperationError {
+    OperationError::Coded(barred(refusal), refusal.to_string())
 }
 
-async fn commit(node: &Node, command: ChangeService, by: &str) -> Result<(), ServiceError> {
+async fn commit(node: &Node, command: ChangeService, by: &str) -> Result<(), OperationError> {
     let name = command.name.clone();
     match Box::pin(node.change_layout(audited(by, Command::ChangeService(command)))).await? {
         Reply::Refused(Refusal::PlanOutdated | Refusal::Invalid) => {
-            Err(ServiceError::conflict(&name, "conflicts with a concurrent change; try again"))
+            Err(error::conflict(&name, "conflicts with a concurrent change; try again"))
         }
         Reply::Refused(refusal) => Err(refused(refusal)),
         _ => {
@@ -214,7 +214,7 @@ async fn commit(node: &Node, command: ChangeService, by: &str) -> Result<(), Ser
     }
 }
 
-async fn propose(node: &Node, command: ChangeService, by: &str) -> Result<Service, ServiceError> {
+async fn propose(node: &Node, command: ChangeService, by: &str) -> Result<Service, OperationError> {
     let name = command.name.clone();
     commit(node, command, by).await?;
     // The read's own error would claim that nothing was changed.

@@ -22,7 +22,6 @@ use runtime::tasks::Supervisor;
 pub use self::agent::{Agent, Endpoint, Endpoints, shim};
 pub use self::calls::{StopMode, logs, restart};
 pub use self::changes::{create, delete, plan, scale, undelete};
-pub use self::error::ServiceError;
 pub use self::status::{describe, find, find_host, health, instances, isolation_notice, list, warnings};
 
 /// Separates the cause of a failure from the process's output, which may contain secrets or payloads.

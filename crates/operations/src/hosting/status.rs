@@ -10,11 +10,12 @@ use engine::catalog::services::placement::exclusion;
 use node::Node;
 use node::layout::Layout;
 use peers::fail_fast;
+use procedures::OperationError;
 use runtime::config::Config;
 use runtime::observe::codes;
 
 use super::calls::{SurveyedHost, survey};
-use super::{ServiceError, definition};
+use super::{definition, error};
 use crate::admin::AdminError;
 use crate::admin::convert::time;
 use crate::admin::lookup::find_node;
@@ -35,13 +36,13 @@ pub async fn list(node: &Node) -> Vec<api::Service> {
 }
 
 /// A service, also without the catalog. Only the catalog can tell that there is none.
-pub async fn find(node: &Node, name: &str) -> Result<Service, ServiceError> {
+pub async fn find(node: &Node, name: &str) -> Result<Service, OperationError> {
     let cached = node.known_services.borrow().iter().find(|it| it.name == name).cloned();
     let services = match cached {
         Some(cached) => read_soon(node).await.unwrap_or_else(|| vec![cached]),
         None => node.services().await?,
     };
-    services.into_iter().find(|it| it.name == name).ok_or_else(|| ServiceError::not_found(name))
+    services.into_iter().find(|it| it.name == name).ok_or_else(|| error::not_found(name))
 }
 
 /// A node by id or name, without the catalog.

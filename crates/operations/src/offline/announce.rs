@@ -11,12 +11,13 @@ use control::Layout;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use peers::identity::files::NodeRecord;
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 use runtime::transport::links::FrameHandler;
 
 use super::files::DataDir;
-use crate::backup::{BackupError, ObjectStores};
+use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(60);
 
@@ -71,7 +72,7 @@ async fn exchange(
     url: &str,
     me: &NodeRecord,
     receipt: Option<&ClusterRecovery>,
-) -> Result<bool, BackupError> {
+) -> Result<bool, OperationError> {
     let (bucket, cluster) = (stores.bucket(url)?, me.cluster.to_string());
     let stored = bucket.recovery(&cluster).await?;
     if let Some(own) = receipt.filter(|own| stored.as_ref().is_none_or(|it| it.lineage < own.lineage)) {

@@ -14,12 +14,13 @@ use engine::id::HubId;
 use futures_util::future::{BoxFuture, join_all};
 use node::Node;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::decision::{decision, record};
 use super::{handler, plan, start, volatile};
-use crate::backup::{BackupError, ObjectStores};
+use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The caller's name in receipts and audit events.
@@ -76,7 +77,7 @@ async fn apply_policy(
     stores: &Arc<ObjectStores>,
     hub: &HubView,
     jobs: &[RecoveryJob],
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
@@ -105,14 +106,14 @@ async fn recover(
     hub: &HubView,
     partitions: Vec<u32>,
     by: &str,
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     let request = RecoverRequest { partitions, ..RecoverRequest::default() };
     let mut plan = Box::pin(plan(stores, &request, &hub.name)).await?;
     plan.job.set_trigger(Trigger::Automatic);
     Box::pin(start(stores.node(), &plan, by)).await.map(drop)
 }
 
-async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), BackupError> {
+async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), OperationError> {
     let answer = match hub.recovery.as_ref().and_then(|it| it.handler.as_ref()) {
         Some(handler) => Box::pin(handler::ask(node, hub, job, handler)).await,
         None if job.trigger() == Trigger::Automatic => Ok(decision(api::DataLossDecision::Keep, &job.by)),

@@ -6,9 +6,8 @@ use engine::catalog::{Refusal, Reply};
 use futures_util::future::BoxFuture;
 use node::access::audited;
 use node::{HubError, Node};
+use procedures::OperationError;
 use runtime::observe::codes;
-
-use crate::backup::BackupError;
 
 /// Records an operator's decision. Repeating it changes nothing.
 pub fn decide<'a>(
@@ -16,7 +15,7 @@ pub fn decide<'a>(
     id: u64,
     request: DecideRequest,
     by: &'a str,
-) -> BoxFuture<'a, Result<RecoveryJob, BackupError>> {
+) -> BoxFuture<'a, Result<RecoveryJob, OperationError>> {
     Box::pin(async move {
         let decision = DataLossDecision {
             accept_single_copy: request.accept_single_copy,
@@ -35,13 +34,13 @@ pub fn decide<'a>(
                 job.name
             ),
         };
-        Err(BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
+        Err(OperationError::Coded(&codes::RECOVERY_REFUSED, format!("recovery {id} {why}")))
     })
 }
 
-async fn find(node: &Node, id: u64) -> Result<RecoveryJob, BackupError> {
+async fn find(node: &Node, id: u64) -> Result<RecoveryJob, OperationError> {
     let job = node.recoveries().await?.into_iter().find(|job| u64::from(job.id) == id);
-    job.ok_or_else(|| BackupError::Recorded(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))
+    job.ok_or_else(|| OperationError::Coded(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))
 }
 
 pub(super) fn decision(choice: api::DataLossDecision, by: &str) -> DataLossDecision {
@@ -57,7 +56,7 @@ pub(super) async fn record(
     node: &Node,
     job: &RecoveryJob,
     decision: DataLossDecision,
-) -> Result<(), BackupError> {
+) -> Result<(), OperationError> {
     let command = audited(&decision.by.clone(), job.update(RecoveryStep::Decide(decision)).into());
     match node.change_layout(command).await? {
         Reply::Refused(Refusal::PlanOutdated) => {}

@@ -8,11 +8,11 @@ use engine::partition::command::{Command, StartOrchestration};
 use engine::partition::effect::Reply;
 use engine::partition::view::InstanceView;
 use node::Node;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::decision::decision;
 use super::receipt;
-use crate::backup::BackupError;
 
 /// The caller's name in receipts and audit events.
 const CALLER: &str = "data_loss_handler";
@@ -49,8 +49,8 @@ async fn find_or_start(
     hub: &HubView,
     job: &RecoveryJob,
     handler: &DataLossHandler,
-) -> Result<Option<InstanceView>, BackupError> {
-    let blocked = |why: String| BackupError::Recorded(&codes::RECOVERY_BLOCKED, why);
+) -> Result<Option<InstanceView>, OperationError> {
+    let blocked = |why: String| OperationError::Coded(&codes::RECOVERY_BLOCKED, why);
     let id = InstanceId::parse(&job.freeze_reason()).map_err(|why| blocked(why.to_string()))?;
     let (_, host) = node.current_hub(&handler.hub).await?;
     if let Some(found) = host.instance(&id, true).await? {

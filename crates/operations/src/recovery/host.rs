@@ -13,10 +13,11 @@ use engine::serving::{Group, Lineages};
 use node::Hub;
 use node::cluster::seal_files::SealFiles;
 use partition::messages::Unavailable;
+use procedures::OperationError;
 use procedures::recovery::RecoveryHost;
 
 use super::sealed_logs;
-use crate::backup::{BackupError, JobHost, awaits_takeover};
+use crate::backup::{JobHost, awaits_takeover};
 
 /// A store outage must not block the thaw. The backup coordinator uploads the descriptor later.
 const DESCRIPTOR_WAIT: Duration = Duration::from_secs(3);
@@ -76,7 +77,7 @@ impl RecoveryHost for JobHost {
         Ok(self.node.members_following(group).await?.0.voters.len())
     }
 
-    async fn resume_backup(&self, view: &HubView) -> Result<(), BackupError> {
+    async fn resume_backup(&self, view: &HubView) -> Result<(), OperationError> {
         let hub = self.hub(view.id)?;
         if view.backup.is_enabled() && !awaits_takeover(view, &hub).await? {
             drop(tokio::time::timeout(DESCRIPTOR_WAIT, Box::pin(self.stores.describe(view))).await);

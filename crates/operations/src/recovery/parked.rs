@@ -9,19 +9,18 @@ use engine::partition::maintenance::{Operation, ParkedId, ResolveParked};
 use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::{Hub, Node};
+use procedures::OperationError;
 use runtime::observe::codes;
-
-use crate::backup::BackupError;
 
 /// The parked messages of a hub, in the order in which they were sent. The size of an uncommitted tail bounds them.
 pub fn parked_messages<'a>(
     node: &'a Node,
     name: &'a str,
-) -> BoxFuture<'a, Result<Vec<ParkedMessage>, BackupError>> {
+) -> BoxFuture<'a, Result<Vec<ParkedMessage>, OperationError>> {
     Box::pin(async move { list(node, &node.current_hub(name).await?.1).await })
 }
 
-async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, BackupError> {
+async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, OperationError> {
     let mut found = Vec::new();
     if !node.has_edition(RECOVERY_SINCE).await? {
         return Ok(found);
@@ -52,14 +51,14 @@ pub fn resolve_parked<'a>(
     name: &'a str,
     request: &'a ResolveParkedRequest,
     by: &'a str,
-) -> BoxFuture<'a, Result<Vec<ParkedMessage>, BackupError>> {
+) -> BoxFuture<'a, Result<Vec<ParkedMessage>, OperationError>> {
     Box::pin(async move {
         let (_, hub) = node.current_hub(name).await?;
         let mut chosen = list(node, &hub).await?;
         chosen.retain(|message| request.ids.contains(&message.id));
         if let Some(id) = request.ids.iter().find(|id| chosen.iter().all(|message| message.id != **id)) {
             let why = format!("task hub {name:?} has no parked message {id:?}");
-            return Err(BackupError::Recorded(&codes::RECOVERY_NOT_FOUND, why));
+            return Err(OperationError::Coded(&codes::RECOVERY_NOT_FOUND, why));
         }
         if request.dry_run || chosen.is_empty() {
             return Ok(chosen);
@@ -86,7 +85,7 @@ pub fn resolve_parked<'a>(
                         "stopped at message {}: {why}; list the parked messages to see which remain",
                         message.id
                     );
-                    BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why)
+                    OperationError::Coded(&codes::OUTCOME_UNKNOWN, why)
                 })?;
             resolved.extend(matches!(reply, Reply::Done).then_some(message));
         }

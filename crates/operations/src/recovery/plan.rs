@@ -17,11 +17,12 @@ use node::access::{audit_event, audited};
 use node::evidence::Collected;
 use node::layout::Layout;
 use node::{HubError, Node};
+use procedures::OperationError;
 use procedures::recovery::archived;
 use runtime::observe::codes;
 
 use crate::admin::lookup::find_node;
-use crate::backup::{BackupError, JobHost, ObjectStores};
+use crate::backup::{JobHost, ObjectStores};
 
 /// How long every node has to report its replicas.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(6);
@@ -45,8 +46,8 @@ struct Situation<'a> {
     collected: Collected,
 }
 
-fn refused(why: String) -> BackupError {
-    BackupError::Recorded(&codes::RECOVERY_REFUSED, why)
+fn refused(why: String) -> OperationError {
+    OperationError::Coded(&codes::RECOVERY_REFUSED, why)
 }
 
 fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
@@ -58,7 +59,7 @@ pub fn plan<'a>(
     stores: &'a Arc<ObjectStores>,
     request: &'a RecoverRequest,
     name: &'a str,
-) -> BoxFuture<'a, Result<Plan, BackupError>> {
+) -> BoxFuture<'a, Result<Plan, OperationError>> {
     Box::pin(async move {
         let node = stores.node();
         // Jobs first: if one founds its lineage in between, the layout shows it.
@@ -92,7 +93,7 @@ pub fn plan<'a>(
             let selection = situation.forecast(partition, end).map_err(|why| {
                 let backup =
                     ends.as_ref().err().map_or_else(|| "no backup helps".to_owned(), ToString::to_string);
-                BackupError::Recorded(
+                OperationError::Coded(
                     &codes::RECOVERY_NO_SOURCE,
                     format!("cannot recover {name}/{partition}: {why}; {backup}"),
                 )
@@ -109,9 +110,9 @@ pub fn plan<'a>(
     })
 }
 
-fn stale(name: &str) -> BackupError {
+fn stale(name: &str) -> OperationError {
     let why = format!("the recovery of {name:?} would now differ from the plan that was reviewed");
-    BackupError::Recorded(&codes::RECOVERY_PLAN_STALE, why)
+    OperationError::Coded(&codes::RECOVERY_PLAN_STALE, why)
 }
 
 /// Covers what an approver agrees to, and nothing that changes while the cluster merely waits.
@@ -155,7 +156,7 @@ impl Situation<'_> {
     }
 
     /// The request must name exactly the partitions without a quorum, since every other one must report its cursors.
-    fn check_partitions(&self, requested: &[u32]) -> Result<BTreeSet<u32>, BackupError> {
+    fn check_partitions(&self, requested: &[u32]) -> Result<BTreeSet<u32>, OperationError> {
         let (requested, HubView { name, partitions, .. }) =
             (BTreeSet::from_iter(requested.iter().copied()), self.hub);
         if requested.last().is_none_or(|last| last >= partitions) {
@@ -173,7 +174,7 @@ impl Situation<'_> {
         );
         if let Some(healthy) = requested.difference(&lost).next() {
             let why = format!("{name}/{healthy} has a quorum: its reachable replicas can elect a leader");
-            return Err(BackupError::Recorded(&codes::RECOVERY_NOT_NEEDED, why));
+            return Err(OperationError::Coded(&codes::RECOVERY_NOT_NEEDED, why));
         }
         if lost != requested {
             return Err(refused(format!(
@@ -190,7 +191,7 @@ impl Situation<'_> {
         node: &Node,
         request: &RecoverRequest,
         partitions: &BTreeSet<u32>,
-    ) -> Result<RecoveryJob, BackupError> {
+    ) -> Result<RecoveryJob, OperationError> {
         let groups = || partitions.iter().map(|it| (self.hub.id, PartitionId(*it)));
         let lost = &self.layout.possible_holders(groups()) - &self.collected.reported;
         let dead = self.check_dead(node, &request.dead, &lost)?;
@@ -216,7 +217,7 @@ impl Situation<'_> {
         node: &Node,
         named: &[String],
         lost: &BTreeSet<NodeId>,
-    ) -> Result<BTreeSet<NodeId>, BackupError> {
+    ) -> Result<BTreeSet<NodeId>, OperationError> {
         let mut dead = BTreeSet::new();
         for name in named {
             let id =
@@ -252,7 +253,7 @@ impl Situation<'_> {
             .filter(|it| it.state == NodeState::Active && self.hub.placement.bars(&it.fault_domain).is_none())
     }
 
-    fn check_copies(&self, request: &RecoverRequest) -> Result<(), BackupError> {
+    fn check_copies(&self, request: &RecoverRequest) -> Result<(), OperationError> {
         let (nodes, needed) = (self.eligible().count(), self.hub.replicas_min);
         if nodes < needed as usize && !request.accept_single_copy {
             return Err(refused(format!(
@@ -306,7 +307,7 @@ pub fn start<'a>(
     node: &'a Node,
     plan: &'a Plan,
     by: &'a str,
-) -> BoxFuture<'a, Result<RecoveryJob, BackupError>> {
+) -> BoxFuture<'a, Result<RecoveryJob, OperationError>> {
     Box::pin(async move {
         let RecoveryJob { name, plan: hash, .. } = &plan.job;
         // A separate entry, because it must precede the rise of the cluster version that the job needs.
@@ -328,6 +329,6 @@ pub fn start<'a>(
         };
         let recorded = node.recoveries().await.unwrap_or_default().into_iter().rfind(|job| job.plan == *hash);
         let why = "the recovery has started, but the catalog did not return it; see `outlast recovery list`";
-        recorded.ok_or_else(|| BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why.to_owned()))
+        recorded.ok_or_else(|| OperationError::Coded(&codes::OUTCOME_UNKNOWN, why.to_owned()))
     })
 }

@@ -9,12 +9,13 @@ use engine::limits::NAME_BYTES_MAX;
 use futures_util::future::BoxFuture;
 use node::access::audited;
 use node::{HubError, Node};
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use crate::admin::check_lock;
 use crate::admin::convert::parse_span;
 use crate::admin::planner::Step;
-use crate::backup::{BackupError, require_edition};
+use crate::backup::require_edition;
 
 const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -35,12 +36,12 @@ pub fn set_policy<'a>(
     name: &'a str,
     change: &'a RecoveryPolicyChange,
     by: &'a str,
-) -> BoxFuture<'a, Result<api::RecoveryPolicy, BackupError>> {
+) -> BoxFuture<'a, Result<api::RecoveryPolicy, OperationError>> {
     Box::pin(async move {
         require_edition(node).await?;
         let (hub, _) = node.current_hub(name).await?;
         let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
-            .map_err(|why| BackupError::Recorded(&codes::RECOVERY_REFUSED, why))?;
+            .map_err(|why| OperationError::Coded(&codes::RECOVERY_REFUSED, why))?;
         let operation = policy.operation_after(hub.recovery.as_deref());
         check_lock(node, operation, name, (!change.dry_run).then_some(by)).await?;
         if let (Some(handler), Some(_)) = (&policy.handler, &change.handler) {
@@ -55,7 +56,7 @@ pub fn set_policy<'a>(
 }
 
 /// The steps for a specification's `recovery` keys. They must follow the steps that create hubs.
-pub fn plan_policies(hubs: &[HubView], wanted: &Specification) -> Result<Vec<Step>, BackupError> {
+pub fn plan_policies(hubs: &[HubView], wanted: &Specification) -> Result<Vec<Step>, OperationError> {
     let find = |name: &str| hubs.iter().find(|it| it.name == name);
     let will_exist = |name: &str| match wanted.hubs.get(name) {
         Some(planned) => !planned.deleted,
@@ -69,7 +70,7 @@ pub fn plan_policies(hubs: &[HubView], wanted: &Specification) -> Result<Vec<Ste
         let change = RecoveryPolicyChange { quorum_loss_wait, accept_data_loss, handler, dry_run: false };
         let before = find(name).and_then(|it| it.recovery.as_deref().cloned()).unwrap_or_default();
         let policy = changed(before.clone(), name, &change).map_err(|why| {
-            BackupError::Recorded(&codes::RECOVERY_REFUSED, format!("hubs.{name}.recovery: {why}"))
+            OperationError::Coded(&codes::RECOVERY_REFUSED, format!("hubs.{name}.recovery: {why}"))
         })?;
         if let Some(handler) =
             policy.handler.as_ref().filter(|it| change.handler.is_some() && !will_exist(&it.hub))

@@ -6,10 +6,11 @@ use control::upgrade::{check_batch, restart_due};
 use engine::catalog::upgrade::{Member, Phase, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{NodeView, Refusal};
 use node::{HubError, Node};
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::workload::Scope;
-use super::{UpgradeError, health, observe, start, view};
+use super::{health, observe, start, view};
 use crate::admin::lookup::find_node;
 
 fn answer(action: Kind, detail: String) -> UpgradeStep {
@@ -21,7 +22,7 @@ fn allow(action: Kind, nodes: Vec<String>) -> UpgradeStep {
 }
 
 /// The next step of an external upgrade, or whether the node `only` may restart. It changes nothing.
-pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, UpgradeError> {
+pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, OperationError> {
     let upgrades = node.upgrades().await?;
     let layout = Box::pin(node.layout()).await?;
     if layout.cluster_settings.edition() < UPGRADES_SINCE {
@@ -42,7 +43,7 @@ pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, U
     }
     let last = upgrades.iter().rfind(|it| it.is_cluster()).ok_or_else(|| {
         let detail = "no upgrade of Outlast was started; run `outlast cluster upgrade --external`, or pass --node to check one restart";
-        UpgradeError::Refused(&codes::UPGRADE_NOT_FOUND, detail.to_owned())
+        OperationError::Coded(&codes::UPGRADE_NOT_FOUND, detail.to_owned())
     })?;
     let has_failed = matches!(last.progress.phase(), Phase::RolledBack | Phase::Aborted);
     Ok(answer(if has_failed { Kind::Stop } else { Kind::Done }, view::summary(last)))

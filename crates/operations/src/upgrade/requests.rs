@@ -5,22 +5,23 @@ use control::upgrade::{Request, apply_request};
 use engine::catalog::upgrade::{Phase, Upgrade};
 use engine::catalog::{AdminOp, Refusal};
 use node::{HubError, Node};
+use procedures::OperationError;
+use procedures::OperationError::Coded;
 use runtime::observe::codes;
 
-use super::UpgradeError::Refused;
-use super::{UpgradeError, driver, observe, start, view};
+use super::{driver, observe, start, view};
 use crate::admin::check_lock;
 
 /// The cluster version, any hold, and the recent rolling upgrades.
-pub async fn status(node: &Node) -> Result<UpgradeStatus, UpgradeError> {
+pub async fn status(node: &Node) -> Result<UpgradeStatus, OperationError> {
     let upgrades = node.upgrades().await?.iter().rev().map(view::describe).collect();
     Ok(UpgradeStatus { upgrades, ..Box::pin(node.upgrade_status()).await? })
 }
 
 /// One rolling upgrade.
-pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, UpgradeError> {
+pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, OperationError> {
     let found = node.upgrades().await?.iter().find(|it| u64::from(it.id) == id).map(view::describe);
-    found.ok_or_else(|| Refused(&codes::UPGRADE_NOT_FOUND, format!("there is no upgrade {id}")))
+    found.ok_or_else(|| Coded(&codes::UPGRADE_NOT_FOUND, format!("there is no upgrade {id}")))
 }
 
 /// Applies an action to the last upgrade of `service`, or else to the current upgrade.
@@ -29,14 +30,14 @@ pub async fn intervene(
     service: Option<&str>,
     action: UpgradeAction,
     by: &str,
-) -> Result<RollingUpgrade, UpgradeError> {
+) -> Result<RollingUpgrade, OperationError> {
     let upgrades = node.upgrades().await?;
     let chosen = match service {
         Some(name) => upgrades.iter().rfind(|it| !it.is_cluster() && it.service == name),
         None => view::current(&upgrades),
     };
     let upgrade = chosen.ok_or_else(|| {
-        Refused(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned())
+        Coded(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned())
     })?;
     let request = match action {
         UpgradeAction::Pause => Request::Pause,
@@ -58,7 +59,7 @@ pub async fn intervene(
 }
 
 /// Completes the upgrade of Outlast, if there is one, and lifts every hold on the cluster version.
-pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, UpgradeError> {
+pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, OperationError> {
     let mut upgrades = node.upgrades().await?;
     if let Some(upgrade) = upgrades.iter_mut().find(|it| it.holds_version()) {
         if !upgrade.is_active() {
@@ -71,14 +72,14 @@ pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, UpgradeErr
 }
 
 /// A node may have been reverted or replaced since its turn.
-async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), UpgradeError> {
+async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), OperationError> {
     let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await;
     for member in
         upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node))
     {
         if !seen.processes.get(&member.node).is_some_and(|it| upgrade.is_desired(member, &it.version)) {
             let detail = format!("{} does not respond or does not run the new binary", member.name);
-            return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+            return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
         }
     }
     Ok(())
@@ -90,9 +91,9 @@ async fn submit(
     mut upgrade: Upgrade,
     request: Request,
     by: &str,
-) -> Result<Upgrade, UpgradeError> {
+) -> Result<Upgrade, OperationError> {
     let title = view::title(&upgrade);
-    let refused = |why: &str| Refused(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
+    let refused = |why: &str| Coded(&codes::UPGRADE_STATE_CONFLICT, format!("{title} {why}"));
     loop {
         let progress = apply_request(&upgrade, request, by, node.now()).map_err(refused)?;
         if progress == upgrade.progress {

@@ -11,11 +11,12 @@ use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
 use node::access::audited;
 use node::{HubError, Node};
+use procedures::OperationError;
+use procedures::OperationError::Coded;
 use runtime::observe::codes;
 
-use super::UpgradeError::Refused;
 use super::workload::{self, Scope};
-use super::{UpgradeError, agent, health, observe, view};
+use super::{agent, health, observe, view};
 use crate::admin::convert::parse_span;
 use crate::admin::{AdminError, check_lock};
 use crate::hosting;
@@ -51,9 +52,9 @@ pub(super) fn parse_policy(policy: &UpgradePolicy) -> Result<Policy, AdminError>
     Ok(parsed)
 }
 
-pub(super) fn check_unblocked(upgrades: &[Upgrade], upgrade: &Upgrade) -> Result<(), UpgradeError> {
+pub(super) fn check_unblocked(upgrades: &[Upgrade], upgrade: &Upgrade) -> Result<(), OperationError> {
     let other = upgrades.iter().find(|it| it.blocks(upgrade));
-    other.map_or(Ok(()), |other| Err(Refused(&codes::UPGRADE_IN_PROGRESS, view::summary(other))))
+    other.map_or(Ok(()), |other| Err(Coded(&codes::UPGRADE_IN_PROGRESS, view::summary(other))))
 }
 
 /// The next upgrade, without its target and members.
@@ -62,7 +63,7 @@ async fn draft(
     service: &str,
     policy: &UpgradePolicy,
     by: &str,
-) -> Result<Upgrade, UpgradeError> {
+) -> Result<Upgrade, OperationError> {
     let mut upgrade = Upgrade {
         service: service.to_owned(),
         policy: parse_policy(policy)?,
@@ -83,27 +84,24 @@ pub async fn upgrade_cluster(
     node: &Node,
     request: ClusterUpgradeRequest,
     by: &str,
-) -> Result<RollingUpgrade, UpgradeError> {
+) -> Result<RollingUpgrade, OperationError> {
     let mut upgrade = draft(node, "", &request.policy, by).await?;
     upgrade.binary = request.binary.unwrap_or_default();
     if upgrade.is_external() != (request.external == Some(true)) || upgrade.binary.len() > PATH_BYTES_MAX {
         let detail = format!("set either external, or binary to a path of at most {PATH_BYTES_MAX} bytes");
-        return Err(Refused(&codes::UPGRADE_BINARY_REJECTED, detail));
+        return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, detail));
     }
     if let Some(hash) = request.sha256 {
         upgrade.target = hash.to_ascii_lowercase();
         if !super::binaries::is_hash(&upgrade.target) {
-            return Err(Refused(&codes::UPGRADE_BINARY_REJECTED, "sha256 must be 64 hex digits".to_owned()));
+            return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, "sha256 must be 64 hex digits".to_owned()));
         }
     }
     let layout = Box::pin(node.layout()).await?;
     inspect_binaries(node, &layout, &mut upgrade).await?;
     let seen = observe::of_cluster(node, &layout, &upgrade).await;
     if seen.members.iter().all(|it| it.previous == upgrade.target) {
-        return Err(Refused(
-            &codes::UPGRADE_BINARY_REJECTED,
-            "every node already runs this binary".to_owned(),
-        ));
+        return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, "every node already runs this binary".to_owned()));
     }
     if let Some(set) = seen.voters.iter().find(|set| !set.is_redundant() && !upgrade.policy.allow_downtime) {
         let detail = format!(
@@ -111,7 +109,7 @@ pub async fn upgrade_cluster(
              --allow-downtime",
             set.group, set.size
         );
-        return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+        return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
     }
     update_members(&mut upgrade.progress, &seen.members);
     measure(node, &layout, &mut upgrade, &Scope::Cluster).await?;
@@ -119,16 +117,16 @@ pub async fn upgrade_cluster(
 }
 
 /// Checks that all nodes respond and have the same new binary, whose hash becomes the target.
-async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), UpgradeError> {
+async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), OperationError> {
     let ids = observe::node_ids(node, layout);
     let question = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
     let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, question.clone(), INSPECT_WAIT)).collect();
     for (id, report) in ids.into_iter().zip(join_all(calls).await) {
         let name = observe::member(layout, id).name;
         let report = report.ok_or_else(|| {
-            Refused(&codes::UPGRADE_UNSAFE, format!("{name} does not respond; start it or remove it"))
+            Coded(&codes::UPGRADE_UNSAFE, format!("{name} does not respond; start it or remove it"))
         })?;
-        let rejected = |why: String| Refused(&codes::UPGRADE_BINARY_REJECTED, format!("on {name}: {why}"));
+        let rejected = |why: String| Coded(&codes::UPGRADE_BINARY_REJECTED, format!("on {name}: {why}"));
         let Some(hash) = report.inspected.transpose().map_err(rejected)? else { continue };
         if !upgrade.target.is_empty() && upgrade.target != hash {
             return Err(rejected(format!(
@@ -147,10 +145,10 @@ pub async fn upgrade_service(
     name: &str,
     request: &ServiceUpgradeRequest,
     by: &str,
-) -> Result<RollingUpgrade, UpgradeError> {
+) -> Result<RollingUpgrade, OperationError> {
     let service = node.services().await?.into_iter().find(|it| it.name == name && it.deleted.is_none());
     let service = service.ok_or_else(|| {
-        Refused(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
+        Coded(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
     })?;
     let mut upgrade = draft(node, name, &request.policy, by).await?;
     let current = service.definition().cloned().unwrap_or_default();
@@ -160,7 +158,7 @@ pub async fn upgrade_service(
             "an upgrade cannot move service {name} away from task hub {}; create another service",
             current.hub
         );
-        return Err(Refused(&codes::UPGRADE_UNSAFE, detail));
+        return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
     }
     let layout = Box::pin(node.layout()).await?;
     check_lock(node, AdminOp::UpgradeService, name, (!request.dry_run).then_some(by)).await?;
@@ -184,9 +182,9 @@ async fn measure(
     layout: &Layout,
     upgrade: &mut Upgrade,
     scope: &Scope,
-) -> Result<(), UpgradeError> {
+) -> Result<(), OperationError> {
     if let Some(error) = health::first_error(node, layout, &upgrade.policy, scope).await? {
-        return Err(Refused(
+        return Err(Coded(
             &codes::UPGRADE_UNSAFE,
             format!("the health policy is already violated by {error}"),
         ));
@@ -201,7 +199,7 @@ async fn begin(
     node: &Node,
     command: Box<BeginUpgrade>,
     dry_run: bool,
-) -> Result<RollingUpgrade, UpgradeError> {
+) -> Result<RollingUpgrade, OperationError> {
     let planned = view::describe(&command.upgrade);
     if dry_run {
         return Ok(RollingUpgrade { state: UpgradeState::Planned, ..planned });
@@ -212,7 +210,7 @@ async fn begin(
         Ok(_) => Ok(planned),
         Err(HubError::Barred(Refusal::PlanOutdated)) => {
             let detail = "another upgrade or a change of the service began at the same time";
-            Err(Refused(&codes::UPGRADE_IN_PROGRESS, detail.to_owned()))
+            Err(Coded(&codes::UPGRADE_IN_PROGRESS, detail.to_owned()))
         }
         Err(error) => Err(error.into()),
     }

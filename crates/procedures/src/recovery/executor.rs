@@ -12,7 +12,7 @@ use partition::messages::Unavailable;
 use runtime::observe::codes;
 
 use super::{RecoveryHost, blocked, report, staging};
-use crate::{BackupError, Progress};
+use crate::{OperationError, Progress};
 
 /// One round of one job.
 pub(super) struct Executor<'a, H> {
@@ -23,7 +23,7 @@ pub(super) struct Executor<'a, H> {
 }
 
 impl<H: RecoveryHost> Executor<'_, H> {
-    pub(super) async fn execute(&self, task: Task<'_>) -> Result<Progress, BackupError> {
+    pub(super) async fn execute(&self, task: Task<'_>) -> Result<Progress, OperationError> {
         let Self { host, job, .. } = *self;
         let step = match task {
             Task::Seal => RecoveryStep::Sealed(self.seal().await?),
@@ -47,7 +47,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
         self.job.partitions.iter().map(|it| (self.view.id, PartitionId(it.partition))).collect()
     }
 
-    async fn seal(&self) -> Result<SealReport, BackupError> {
+    async fn seal(&self) -> Result<SealReport, OperationError> {
         let mut replicas = BTreeMap::new();
         for group in self.groups() {
             let failed = |why| blocked(format!("cannot seal the replica of partition {}: {why}", group.1));
@@ -57,7 +57,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
         Ok(SealReport { node: self.host.id().0, replicas })
     }
 
-    async fn select(&self) -> Result<Selections, BackupError> {
+    async fn select(&self) -> Result<Selections, OperationError> {
         let (job, hub) = (self.job, HubView { backup: self.job.backup.clone(), ..self.view.clone() });
         let numbers: BTreeSet<u32> = job.partitions.iter().map(|it| it.partition).collect();
         let ends = match staging::archived(self.host, &hub, self.jobs, &numbers).await {
@@ -68,7 +68,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
         for part in &job.partitions {
             let end = ends.as_ref().and_then(|ends| ends.get(&part.partition).copied());
             let mut selection = job.select(part, end).map_err(|why| {
-                BackupError::Recorded(
+                OperationError::Coded(
                     &codes::RECOVERY_NO_SOURCE,
                     format!("partition {}: {why}", part.partition),
                 )
@@ -79,7 +79,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
         Ok(Selections { partitions })
     }
 
-    async fn fence(&self) -> Result<(), BackupError> {
+    async fn fence(&self) -> Result<(), OperationError> {
         let job = self.job;
         let lineages = self.groups().into_iter().map(|group| (group, Lineage(job.lineage))).collect();
         let lost = job.lost.iter().filter(|node| !job.sealed.contains(node)).copied().map(NodeId).collect();
@@ -101,7 +101,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
         Ok(try_join_all(asked).await?.iter().all(|voters| *voters >= needed))
     }
 
-    async fn thaw(&self) -> Result<(), BackupError> {
+    async fn thaw(&self) -> Result<(), OperationError> {
         // Before the first message of the new lineage, which no cut of the old archive could contain.
         Box::pin(self.host.resume_backup(&self.view)).await?;
         // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.

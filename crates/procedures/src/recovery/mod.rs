@@ -22,7 +22,7 @@ use runtime::observe::codes;
 
 use self::executor::Executor;
 pub use self::staging::archived;
-use crate::{BackupError, Host, Progress};
+use crate::{Host, OperationError, Progress};
 
 /// Tasks of one job that run at once. Each staged table caches about 50 MiB.
 const TASKS_MAX: usize = 4;
@@ -55,11 +55,11 @@ pub trait RecoveryHost: Host {
     /// The number of voters that a partition's leader reports.
     async fn voters(&self, group: Group) -> Result<usize, Unavailable>;
     /// Makes every partition of a hub with a backup upload to the hub's new archive.
-    async fn resume_backup(&self, hub: &HubView) -> Result<(), BackupError>;
+    async fn resume_backup(&self, hub: &HubView) -> Result<(), OperationError>;
 }
 
-fn blocked(why: impl std::fmt::Display) -> BackupError {
-    BackupError::Recorded(&codes::RECOVERY_BLOCKED, why.to_string())
+fn blocked(why: impl std::fmt::Display) -> OperationError {
+    OperationError::Coded(&codes::RECOVERY_BLOCKED, why.to_string())
 }
 
 /// Executes this node's due tasks of `job`, which is one of `jobs`. They must have been read after the previous round
@@ -68,7 +68,7 @@ pub async fn round(
     host: &impl RecoveryHost,
     job: &RecoveryJob,
     jobs: &[RecoveryJob],
-) -> Result<Progress, BackupError> {
+) -> Result<Progress, OperationError> {
     if !job.is_running() {
         staging::clean_up(host, job);
         return Ok(Progress::Ended);
@@ -102,7 +102,7 @@ pub async fn round(
 }
 
 /// The catalog refuses a step that another node or attempt has overtaken.
-async fn report(host: &impl Host, job: &RecoveryJob, step: RecoveryStep) -> Result<Progress, BackupError> {
+async fn report(host: &impl Host, job: &RecoveryJob, step: RecoveryStep) -> Result<Progress, OperationError> {
     let update = job.update(step);
     let command = if update.audit_text().is_some() { audited(&job.by, update.into()) } else { update.into() };
     match Box::pin(host.change_catalog(command)).await? {

@@ -20,7 +20,7 @@ use storage::tables::snapshot;
 
 use super::{RecoveryHost, blocked};
 use crate::host::{staged_files, unless};
-use crate::{BackupError, Host, Work};
+use crate::{Host, OperationError, Work};
 
 /// After this long the store counts as unavailable, so that its outage does not prevent a recovery.
 const ARCHIVE_WAIT: Duration = Duration::from_secs(20);
@@ -31,7 +31,7 @@ pub async fn archived(
     hub: &HubView,
     jobs: &[RecoveryJob],
     partitions: &BTreeSet<u32>,
-) -> Result<BTreeMap<u32, LogId>, BackupError> {
+) -> Result<BTreeMap<u32, LogId>, OperationError> {
     if !hub.backup.is_enabled() {
         return Ok(BTreeMap::new());
     }
@@ -54,7 +54,7 @@ async fn fetch_tail(
     host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
-) -> Result<SealedLog, BackupError> {
+) -> Result<SealedLog, OperationError> {
     let PartitionRecovery { partition, selected, .. } = part;
     let mut tail = SealedLog { first: selected.base_through + 1, entries: Vec::new() };
     let (lineage, mut next) = (job.old_lineage(*partition), tail.first);
@@ -88,7 +88,7 @@ pub(super) async fn stage(
     host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
-) -> Result<CursorReport, BackupError> {
+) -> Result<CursorReport, OperationError> {
     let (group, partition) = (group(job, part), part.partition);
     let (tail, (path, _), part) = (fetch_tail(host, job, part).await?, paths(host, job, part), part.clone());
     let files = seal_files(host, job, &part);
@@ -133,7 +133,7 @@ pub(super) async fn adopt(
     host: &impl RecoveryHost,
     job: &RecoveryJob,
     part: &PartitionRecovery,
-) -> Result<AdoptedTable, BackupError> {
+) -> Result<AdoptedTable, OperationError> {
     let attempt = || {
         let (disk, (staged, ready)) = (seal_files(host, job, part).disk, paths(host, job, part));
         let (job, part) = (job.clone(), part.clone());

@@ -16,7 +16,7 @@ use engine::time::Timestamp;
 use partition::core::Partition;
 use partition::maintenance::MaintenanceStatus;
 use partition::messages::{Event, Unavailable};
-use procedures::BackupError;
+use procedures::OperationError;
 use procedures::uploader::{Host, Uploader};
 
 use super::tasks::{Run, unless, until};
@@ -83,7 +83,7 @@ impl Replica<'_> {
         .await
     }
 
-    async fn snapshot(&self, index: u64) -> Result<Snapshot, BackupError> {
+    async fn snapshot(&self, index: u64) -> Result<Snapshot, OperationError> {
         loop {
             if let Some(rows) = self.visit(|core| core.checkpointed_rows(index)).await.map_err(Error::from)? {
                 return Ok(writer::snapshot(&self.run.archive, self.partition.0, rows, PAGE_BYTES).await?);
@@ -119,7 +119,7 @@ impl Host for Replica<'_> {
         Duration::from_micros(self.run.now())
     }
 
-    fn archive(&self, _config: &BackupConfig) -> Result<Archive, BackupError> {
+    fn archive(&self, _config: &BackupConfig) -> Result<Archive, OperationError> {
         Ok(self.run.archive.clone())
     }
 

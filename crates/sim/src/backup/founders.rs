@@ -14,7 +14,7 @@ use partition::messages::Unavailable;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use procedures::restore::{self, RestoreHost};
-use procedures::{BackupError, Host, Work};
+use procedures::{Host, OperationError, Work};
 
 use super::catalog::{Catalog, FOUNDERS};
 use super::tasks::{Run, unless};
@@ -75,7 +75,7 @@ impl Host for Founder<'_> {
         self.catalog.send(command).await
     }
 
-    fn bucket(&self, _url: &str) -> Result<Bucket, BackupError> {
+    fn bucket(&self, _url: &str) -> Result<Bucket, OperationError> {
         Ok(self.run.archive.bucket.clone())
     }
 
@@ -88,13 +88,13 @@ impl Host for Founder<'_> {
         (hub, _): Group,
         source: Option<Archive>,
         work: Work<T>,
-    ) -> Result<T, BackupError> {
+    ) -> Result<T, OperationError> {
         self.run.reach_if("restore moved to another founder", source.is_some() && self.node != FOUNDERS[0]);
         let outcome = work.run().await;
         // If the job has ended on another node, retention may have deleted its objects.
         let is_pinned = self.catalog.job().is_some_and(|job| job.id == hub.0 && job.is_running());
         if let Err(error) = &outcome
-            && !matches!(error, BackupError::Archive(Error::Unavailable(_)))
+            && !matches!(error, OperationError::Archive(Error::Unavailable(_)))
             && is_pinned
             && !self.disk.is_halted()
         {
@@ -118,7 +118,7 @@ impl RestoreHost for Founder<'_> {
     }
 
     /// Sometimes the hub has no quorum at first, and regains it during staging.
-    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError> {
+    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, OperationError> {
         let has_quorum = self.run.random.chance(800);
         if has_quorum {
             self.run.maintain_all(Operation::Freeze(job.freeze_reason())).await;
@@ -126,12 +126,12 @@ impl RestoreHost for Founder<'_> {
         Ok(has_quorum)
     }
 
-    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), OperationError> {
         self.run.maintain_all(Operation::Freeze(job.freeze_reason())).await;
         Ok(())
     }
 
-    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), OperationError> {
         self.run.maintain_all(Operation::Thaw(job.freeze_reason())).await;
         self.run.world().marks.reach("aborted replacement thawed its hub");
         Ok(())

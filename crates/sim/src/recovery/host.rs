@@ -16,7 +16,7 @@ use node::cluster::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use partition::query;
 use procedures::recovery::RecoveryHost;
-use procedures::{BackupError, Host, Work};
+use procedures::{Host, OperationError, Work};
 
 use super::cluster::{Cluster, index_of};
 use super::founding::{after_power_cut, check_staged};
@@ -62,7 +62,7 @@ impl Host for SimHost<'_> {
         self.cluster.catalog.send(command).await
     }
 
-    fn bucket(&self, _url: &str) -> Result<Bucket, BackupError> {
+    fn bucket(&self, _url: &str) -> Result<Bucket, OperationError> {
         Ok(self.cluster.run.archive.bucket.clone())
     }
 
@@ -75,7 +75,7 @@ impl Host for SimHost<'_> {
         (_, partition): Group,
         _source: Option<Archive>,
         work: Work<T>,
-    ) -> Result<T, BackupError> {
+    ) -> Result<T, OperationError> {
         let (run, is_staging) = (self.cluster.run, self.job.stage() == RecoveryStage::Staging);
         let (ios, mark) =
             if is_staging { (150, "crash while staging") } else { (50, "crash while adopting") };
@@ -159,7 +159,7 @@ impl RecoveryHost for SimHost<'_> {
     }
 
     /// The checkers follow one archive, so the new lineage is not backed up.
-    async fn resume_backup(&self, _hub: &HubView) -> Result<(), BackupError> {
+    async fn resume_backup(&self, _hub: &HubView) -> Result<(), OperationError> {
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Runs the production recovery procedure on every node, and on a catalog leader that holds no replicas.
 
-use procedures::BackupError;
+use procedures::OperationError;
 use procedures::recovery::round;
 use runtime::observe::codes;
 
@@ -38,7 +38,7 @@ async fn follow(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violati
         cluster.run.pause(20 * MS).await;
         let Some(job) = job else { continue };
         match Box::pin(round(&SimHost { cluster, job, node, replicas: Some(&replicas) }, job, &jobs)).await {
-            Ok(_) | Err(BackupError::Hub(_)) => {}
+            Ok(_) | Err(OperationError::Hub(_)) => {}
             Err(error) => return Err(failed(error)),
         }
     }
@@ -52,7 +52,7 @@ pub(super) async fn lead(cluster: &Cluster<'_>) -> Result<(), Violation> {
         for job in jobs.iter().filter(|job| job.is_running()) {
             match Box::pin(round(&SimHost { cluster, job, node: SEEDS[0], replicas: None }, job, &jobs)).await
             {
-                Ok(_) | Err(BackupError::Hub(_)) => {}
+                Ok(_) | Err(OperationError::Hub(_)) => {}
                 // A fence is not proven yet, or a partition has no leader. The run's deadline bounds the retries.
                 Err(error) if error.code() == &codes::RECOVERY_BLOCKED => {}
                 Err(error) => return Err(failed(error)),

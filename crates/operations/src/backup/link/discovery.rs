@@ -11,10 +11,11 @@ use engine::catalog::backup::{JoinLink, LinkConfig, LinkRow, LinkStep};
 use engine::id::HubId;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
 use runtime::tasks::Supervisor;
 
 use super::observed;
-use crate::backup::{BackupError, BackupService, is_in_use};
+use crate::backup::{BackupService, is_in_use};
 
 const DISCOVER_EVERY: Duration = Duration::from_secs(3);
 
@@ -36,7 +37,7 @@ impl Job for Discovery {
         Box::pin(async move {
             match Box::pin(self.service.discover(&mut self.checked)).await {
                 // The archivers report a store that fails, and a restored hub has no archive before its thaw.
-                Err(BackupError::Archive(why)) => tracing::debug!(%why, "cannot look for new links"),
+                Err(OperationError::Archive(why)) => tracing::debug!(%why, "cannot look for new links"),
                 outcome => outcome?,
             }
             Ok(Next::Pause(DISCOVER_EVERY))
@@ -45,7 +46,7 @@ impl Job for Discovery {
 }
 
 impl BackupService {
-    async fn discover(&self, checked: &mut Checked) -> Result<(), BackupError> {
+    async fn discover(&self, checked: &mut Checked) -> Result<(), OperationError> {
         let (backups, mut hubs) = (self.node.backups().await?, self.node.hubs().await?);
         hubs.retain(|hub| {
             hub.deleted.is_none()
@@ -70,7 +71,7 @@ impl BackupService {
     }
 
     /// Enters the link that names this hub as its owner, or as an owner that it has superseded.
-    async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<(), BackupError> {
+    async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<(), OperationError> {
         let url = hub.backup.url.clone();
         let bucket = self.stores.bucket(&url)?;
         // An unmounted directory must not count as one without records.

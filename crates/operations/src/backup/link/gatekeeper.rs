@@ -7,9 +7,10 @@ use archive::Error;
 use archive::link::{LinkStore, Record, State};
 use node::Hub;
 use partition::link_gate::GateState;
+use procedures::OperationError;
 use runtime::observe::codes;
 
-use crate::backup::{BackupError, BackupService};
+use crate::backup::BackupService;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
@@ -53,7 +54,7 @@ async fn poll(service: &BackupService, hub: &Hub) {
     }
 }
 
-async fn read(service: &BackupService, hub: &str, state: &GateState) -> Result<Record, BackupError> {
+async fn read(service: &BackupService, hub: &str, state: &GateState) -> Result<Record, OperationError> {
     let store = LinkStore::new(service.stores.bucket(&state.config.url)?, hub);
     if state.record > 0 {
         let record = store.read_on(state.record).await?;

@@ -16,12 +16,13 @@ use engine::time::Timestamp;
 use node::layout::VotersOf;
 use node::{Hub, HubError};
 use partition::messages::Unavailable;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
 use super::{CLAIMANT, Link, loss, monitor, observed, refused};
+use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
-use crate::backup::{BackupError, BackupService};
 
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
 
@@ -32,7 +33,7 @@ pub(super) struct NodeHost<'a> {
 
 impl NodeHost<'_> {
     /// The hub that this round began with.
-    async fn hub(&self) -> Result<(HubView, Arc<Hub>), BackupError> {
+    async fn hub(&self) -> Result<(HubView, Arc<Hub>), OperationError> {
         let (view, hub) = Box::pin(self.service.node.current_hub(&self.link.row.hub)).await?;
         if self.link.view.as_ref().is_none_or(|began| began.id != view.id) {
             return Err(HubError::NotFound(view.name).into());
@@ -45,7 +46,7 @@ impl NodeHost<'_> {
     }
 
     /// The owner's definition of the hub, adapted to this cluster.
-    async fn fit(&self, hub: CreateHub) -> Result<CreateHub, BackupError> {
+    async fn fit(&self, hub: CreateHub) -> Result<CreateHub, OperationError> {
         let layout = Box::pin(self.service.node.layout()).await?;
         Ok(Box::pin(self.service.fit(hub, &layout)).await?.0)
     }
@@ -102,14 +103,14 @@ impl Host for NodeHost<'_> {
     async fn inspect(&self) -> Result<HubState, Failure> {
         let ((view, hub), at) = (self.hub().await?, self.now().into());
         let (partitions, archive) =
-            (hub.maintenance_of_all().await.map_err(BackupError::from)?, view.backup.archive.clone());
+            (hub.maintenance_of_all().await.map_err(OperationError::from)?, view.backup.archive.clone());
         let is_current =
             partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
         let has_snapshots =
             partitions.iter().all(|it| it.state.progress.snapshot >= it.state.progress.run.max(1));
         let mut restorable = None;
         if is_current && has_snapshots && archive != self.link.record.archive {
-            let placements = self.service.node.placements(view.id).await.map_err(BackupError::from)?;
+            let placements = self.service.node.placements(view.id).await.map_err(OperationError::from)?;
             restorable = Some(
                 placements.iter().map(|it| it.lineage(view.lineage()).0).fold(view.lineage().0, u64::max),
             );
@@ -126,7 +127,7 @@ impl Host for NodeHost<'_> {
     }
 
     async fn maintain(&self, operation: Operation) -> Result<(), Failure> {
-        Ok(self.hub().await?.1.maintain_all(&operation).await.map_err(BackupError::from)?)
+        Ok(self.hub().await?.1.maintain_all(&operation).await.map_err(OperationError::from)?)
     }
 
     async fn prepare_switchover(&self, record: &Record) -> Result<(), Failure> {
@@ -169,7 +170,7 @@ impl Host for NodeHost<'_> {
     async fn follow(&self, record: &Record, is_final: bool) -> Result<Option<StandbyCut>, Failure> {
         let task = if is_final { Task::Finish(()) } else { Task::Follow(()) };
         let mut reports = self.service.ask_stagers(&self.link.row, record, task).await;
-        let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         // The owner's first snapshot is still being uploaded.
         let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);
         reports.retain(|_, report| if is_final { report.is_done } else { report.error.is_empty() });
@@ -190,12 +191,12 @@ impl Host for NodeHost<'_> {
         // A cluster restore competes for the same claim.
         if archive.supersede(&Claim { by: CLAIMANT.to_owned(), at: self.now().into() }).await?.by != CLAIMANT
         {
-            return Err(BackupError::Superseded(row.hub.clone()).into());
+            return Err(OperationError::Superseded(row.hub.clone()).into());
         }
         let reports = service.ask_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
         let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
         if founders.is_empty() {
-            let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+            let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
             return error.map_or(Ok(()), |error| Err(error.into()));
         }
         let cut = loss::cut_points(&archive, transfer).await?;
@@ -219,10 +220,10 @@ impl Host for NodeHost<'_> {
         let (view, hub) = self.hub().await?;
         // Before the first write, so that the hub never runs without its backup.
         Box::pin(self.service.stores.publish_hub(&view.name)).await?;
-        if !self.is_replicated(&view, &hub).await.map_err(BackupError::from)? {
+        if !self.is_replicated(&view, &hub).await.map_err(OperationError::from)? {
             return Ok(false);
         }
-        hub.maintain_all(&Operation::Thaw(FROZEN_RESTORED.to_owned())).await.map_err(BackupError::from)?;
+        hub.maintain_all(&Operation::Thaw(FROZEN_RESTORED.to_owned())).await.map_err(OperationError::from)?;
         Ok(true)
     }
 }

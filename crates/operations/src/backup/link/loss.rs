@@ -9,12 +9,13 @@ use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::Barrier;
 use futures_util::future::try_join_all;
 use node::Hub;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::refused;
+use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
-use crate::backup::{BackupError, BackupService};
 
 /// Requests in one receipt.
 const LISTED_MAX: usize = 100_000;
@@ -61,7 +62,7 @@ impl BackupService {
         view: &HubView,
         hub: &Hub,
         transfer: &Transfer,
-    ) -> Result<Loss, BackupError> {
+    ) -> Result<Loss, OperationError> {
         let queued = self.queued_writes(view.id, u64::MAX).await?;
         let mut loss = if view.backup.archive == transfer.archive {
             match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
@@ -90,7 +91,7 @@ impl BackupService {
         archive: Archive,
         transfer: &Transfer,
         ends: Vec<u64>,
-    ) -> Result<Loss, BackupError> {
+    ) -> Result<Loss, OperationError> {
         let (cut, scratch, pinned) = (cut_points(&archive, transfer).await?, self.scratch(), archive.clone());
         let work = async move || {
             let (mut requests, mut note, meter) = (Vec::new(), String::new(), Meter::default());
@@ -106,7 +107,7 @@ impl BackupService {
                     })
                     .await;
                 match scanned {
-                    Err(BackupError::Archive(why)) if why.is_damage() => {
+                    Err(OperationError::Archive(why)) if why.is_damage() => {
                         note = format!("Part of the old owner's log is not in the archive: {why}. ");
                     }
                     scanned => scanned?,
@@ -125,7 +126,7 @@ impl BackupService {
         &self,
         hub: &str,
         id: u64,
-    ) -> Result<(Archive, Vec<CutPoint>), BackupError> {
+    ) -> Result<(Archive, Vec<CutPoint>), OperationError> {
         let link = self.link(hub).await?;
         let transfer = link.record.transfers.iter().find(|it| it.id == id && it.is_failover());
         let transfer = transfer.ok_or_else(|| refused(format!("task hub {hub:?} has no failover {id}")))?;

@@ -22,11 +22,12 @@ use engine::catalog::backup::{ChangeLink, LinkRow, LinkStep, ObservedRecord};
 use engine::catalog::{Command, HubView};
 use node::cluster::leases::steps::BY;
 use node::for_each_open_hub;
+use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
-use super::{BackupError, BackupService};
+use super::BackupService;
 
 /// Marks an archive that was superseded through its link, and not by a cluster restore.
 const CLAIMANT: &str = "link";
@@ -66,8 +67,8 @@ impl Link {
     }
 }
 
-fn refused(why: String) -> BackupError {
-    BackupError::Recorded(&codes::LINK_REFUSED, why)
+fn refused(why: String) -> OperationError {
+    OperationError::Coded(&codes::LINK_REFUSED, why)
 }
 
 fn observed(record: &Record) -> ObservedRecord {
@@ -93,11 +94,11 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: S
 }
 
 impl BackupService {
-    async fn link(&self, hub: &str) -> Result<Link, BackupError> {
+    async fn link(&self, hub: &str) -> Result<Link, OperationError> {
         let backups = self.node.backups().await?;
         let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {
             let why = format!("task hub {hub:?} has no link in this cluster");
-            return Err(BackupError::Recorded(&codes::LINK_NOT_FOUND, why));
+            return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
         };
         let record = Record::decode(row.observed.record.clone()).map_err(|why| {
             refused(format!("the catalog's copy of the ownership record is unreadable: {why}"))
@@ -106,7 +107,7 @@ impl BackupService {
         Ok(Link { row, record, cluster: backups.cluster, view })
     }
 
-    fn link_store(&self, row: &LinkRow) -> Result<LinkStore, BackupError> {
+    fn link_store(&self, row: &LinkRow) -> Result<LinkStore, OperationError> {
         Ok(LinkStore::new(self.stores.bucket(&row.url)?, &row.hub))
     }
 
@@ -115,7 +116,7 @@ impl BackupService {
     }
 
     /// Commits a step that no caller asked for.
-    async fn step_link(&self, row: &LinkRow, step: LinkStep) -> Result<(), BackupError> {
+    async fn step_link(&self, row: &LinkRow, step: LinkStep) -> Result<(), OperationError> {
         let change = ChangeLink { hub: row.hub.clone(), reserved: row.reserved, step: Some(step) };
         if change.audit_text().is_none() {
             Box::pin(self.node.change_catalog(&row.hub, Command::ChangeLink(change))).await?;

@@ -14,13 +14,14 @@ use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
 use node::access::audit_event;
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
 use super::{CLAIMANT, Link, observed, refused, report};
 use crate::admin::check_lock;
 use crate::backup::report::millis;
-use crate::backup::{BackupError, BackupService, Location, require_edition};
+use crate::backup::{BackupService, Location, require_edition};
 
 const TIMEOUT_SECONDS: u32 = 30;
 const TIMEOUT_SECONDS_MAX: u32 = 3_600;
@@ -35,7 +36,7 @@ async fn find_source(
     hub: &str,
     wanted: Option<&str>,
     me: &str,
-) -> Result<Descriptor, BackupError> {
+) -> Result<Descriptor, OperationError> {
     let (mut found, mut unreadable) = (Vec::new(), None);
     for id in bucket.archive_ids().await? {
         match bucket.open(&id).await {
@@ -70,7 +71,7 @@ async fn is_restored_elsewhere(bucket: &Bucket, record: &Record) -> Result<bool,
     Ok(bucket.open(&record.archive).await?.0.superseded().await?.is_some_and(|claim| claim.by != CLAIMANT))
 }
 
-fn check_standby(link: &Link) -> Result<(), BackupError> {
+fn check_standby(link: &Link) -> Result<(), OperationError> {
     let (hub, record) = (&link.row.hub, &link.record);
     if record.state() == State::Ended {
         return Err(refused(format!("the link of task hub {hub:?} was deleted")));
@@ -83,7 +84,7 @@ fn check_standby(link: &Link) -> Result<(), BackupError> {
     }
     if link.view.is_some() {
         let why = format!("this cluster is still stepping down as the owner of {hub:?}");
-        return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
+        return Err(OperationError::Coded(&codes::LINK_NOT_READY, why));
     }
     Ok(())
 }
@@ -104,7 +105,7 @@ impl BackupService {
         from: &'a str,
         archive: Option<&'a str>,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+    ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             if !is_hub_name(hub) {
@@ -153,7 +154,7 @@ impl BackupService {
         hub: &str,
         archive: Option<&str>,
         cluster: &str,
-    ) -> Result<Record, BackupError> {
+    ) -> Result<Record, OperationError> {
         let mut last = store.newest().await?;
         if let Some(live) = last.take_if(|record| record.state() != State::Ended) {
             // This cluster lost its side of the link, by a forced deletion or a catalog recovery.
@@ -184,7 +185,7 @@ impl BackupService {
     }
 
     /// The link with the newest record in the store.
-    async fn current_link(&self, hub: &str) -> Result<Link, BackupError> {
+    async fn current_link(&self, hub: &str) -> Result<Link, OperationError> {
         let link = self.link(hub).await?;
         let record = self.link_store(&link.row)?.read_on(link.record.number).await?;
         if record != link.record {
@@ -194,12 +195,12 @@ impl BackupService {
         Ok(Link { record, ..link })
     }
 
-    async fn append_record(&self, link: &Link, record: &Record) -> Result<(), BackupError> {
+    async fn append_record(&self, link: &Link, record: &Record) -> Result<(), OperationError> {
         let hub = &link.row.hub;
         let has_won = self.link_store(&link.row)?.append(record).await.map_err(|why| {
             let why =
                 format!("{why}; the request may still take effect, so check `outlast link status {hub}`");
-            BackupError::Recorded(&codes::OUTCOME_UNKNOWN, why)
+            OperationError::Coded(&codes::OUTCOME_UNKNOWN, why)
         })?;
         if !has_won {
             return Err(refused(format!(
@@ -216,7 +217,7 @@ impl BackupService {
         link: Link,
         state: State,
         request: Request,
-    ) -> Result<HubLink, BackupError> {
+    ) -> Result<HubLink, OperationError> {
         let record = link.record.start(state, request);
         self.append_record(&link, &record).await?;
         Ok(Box::pin(self.describe_link(&Link { record, ..link })).await)
@@ -228,12 +229,12 @@ impl BackupService {
         hub: &'a str,
         options: &'a SwitchoverRequest,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+    ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move {
             let timeout_seconds = options.timeout_seconds.unwrap_or(TIMEOUT_SECONDS);
             if !(1..=TIMEOUT_SECONDS_MAX).contains(&timeout_seconds) {
                 let why = format!("the timeout must be 1 to {TIMEOUT_SECONDS_MAX} seconds");
-                return Err(BackupError::Recorded(&codes::BODY_INVALID, why));
+                return Err(OperationError::Coded(&codes::BODY_INVALID, why));
             }
             let link = self.current_link(hub).await?;
             check_standby(&link)?;
@@ -242,7 +243,7 @@ impl BackupService {
                 let why =
                     status.problem.map_or_else(|| "it has no current copy yet".to_owned(), |it| it.detail);
                 let why = format!("the standby of {hub:?} is not ready for a switchover: {why}");
-                return Err(BackupError::Recorded(&codes::LINK_NOT_READY, why));
+                return Err(OperationError::Coded(&codes::LINK_NOT_READY, why));
             }
             if options.dry_run || link.record.is_switching() {
                 return Ok(status);
@@ -259,14 +260,14 @@ impl BackupService {
     }
 
     /// What a failover would lose now. Changes nothing.
-    pub fn plan_failover<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<FailoverPlan, BackupError>> {
+    pub fn plan_failover<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<FailoverPlan, OperationError>> {
         Box::pin(
             async move { Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await },
         )
     }
 
     /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
-    async fn link_for_failover(&self, hub: &str) -> Result<Link, BackupError> {
+    async fn link_for_failover(&self, hub: &str) -> Result<Link, OperationError> {
         let mut link = self.current_link(hub).await?;
         let (bucket, record) = (self.stores.bucket(&link.row.url)?, &mut link.record);
         if record.state() == State::FailingOver {
@@ -291,7 +292,7 @@ impl BackupService {
         Ok(link)
     }
 
-    async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, BackupError> {
+    async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, OperationError> {
         check_standby(link)?;
         let (Link { row, record, .. }, mut warnings) = (link, Vec::new());
         let (bucket, hub) = (self.stores.bucket(&row.url)?, &row.hub);
@@ -302,10 +303,10 @@ impl BackupService {
             )));
         }
         if is_restored_elsewhere(&bucket, record).await? {
-            return Err(BackupError::Superseded(hub.clone()));
+            return Err(OperationError::Superseded(hub.clone()));
         }
         let reports = self.ask_stagers(row, record, Task::Status(())).await;
-        let error = reports.values().find_map(|report| BackupError::recorded(&report.error));
+        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         match error {
             Some(error) if error.code() == &codes::BACKUP_NEWER => return Err(error),
             error => {
@@ -354,7 +355,7 @@ impl BackupService {
         hub: &'a str,
         request: &'a FailoverRequest,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+    ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move {
             let link = Box::pin(self.link_for_failover(hub)).await?;
             let plan = Box::pin(self.failover_plan(&link)).await?;
@@ -369,7 +370,7 @@ impl BackupService {
             if plan.lease_wait_ms.is_none() && !request.attest_owner_down {
                 let why =
                     "the link has no lease; make sure that the owner is down, then set attest_owner_down";
-                return Err(BackupError::Recorded(&codes::CONFIRMATION_MISSING, why.to_owned()));
+                return Err(OperationError::Coded(&codes::CONFIRMATION_MISSING, why.to_owned()));
             }
             let fence =
                 if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
@@ -384,7 +385,7 @@ impl BackupService {
     }
 
     /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
-    pub fn delete_link<'a>(&'a self, hub: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+    pub fn delete_link<'a>(&'a self, hub: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let link = self.current_link(hub).await?;
             if link.record.state() == State::Ended {
@@ -402,7 +403,7 @@ impl BackupService {
         &'a self,
         hub: &'a str,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<(), BackupError>> {
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let known = self.link(hub).await?;
             Box::pin(

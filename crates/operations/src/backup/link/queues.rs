@@ -9,11 +9,12 @@ use engine::time::Timestamp;
 use futures_util::future::join_all;
 use node::queued::WriteStatus;
 use peers::node_calls::{NodeCall, Service};
+use procedures::OperationError;
 use prost::Message;
 use tokio::time::sleep;
 
 use super::refused;
-use crate::backup::{BackupError, BackupService};
+use crate::backup::BackupService;
 
 const CALL: NodeCall<Call, Loss> = NodeCall::protobuf(Service::QueuedWrites);
 const REPLY_WAIT: Duration = Duration::from_secs(5);
@@ -61,7 +62,11 @@ impl BackupService {
     }
 
     /// Stops queueing on every node, and lists what is queued.
-    pub(super) async fn queued_writes(&self, hub: HubId, record: u64) -> Result<QueuedWrites, BackupError> {
+    pub(super) async fn queued_writes(
+        &self,
+        hub: HubId,
+        record: u64,
+    ) -> Result<QueuedWrites, OperationError> {
         let (gateway, layout) = (self.node.gateway(), Box::pin(self.node.layout()).await?);
         let mut nodes: Vec<_> = layout.nodes.into_iter().map(|node| (node.id, node.name)).collect();
         if nodes.is_empty() {
@@ -86,7 +91,7 @@ impl BackupService {
     }
 
     /// Waits until no write of the hub is queued, or says why the switchover cannot proceed.
-    pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<(), BackupError> {
+    pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<(), OperationError> {
         let mut first = String::new();
         for _ in 0..DRAIN_POLLS {
             let QueuedWrites { requests, unchecked } = self.queued_writes(hub, record.number).await?;

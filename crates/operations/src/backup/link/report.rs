@@ -7,12 +7,13 @@ use archive::link::{Heartbeat, LostRequest, StandbyCut, State, Transfer};
 use archive::show_time;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
+use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
 use super::{Link, loss};
+use crate::backup::BackupService;
 use crate::backup::report::{millis, progress, recorded, warning};
-use crate::backup::{BackupError, BackupService};
 
 /// Status matters most while the store is down, so it waits only briefly for it.
 const STORE_WAIT: Duration = Duration::from_secs(2);
@@ -66,7 +67,7 @@ fn state(link: &Link, is_current: bool) -> LinkState {
 
 impl BackupService {
     /// Every link of this cluster.
-    pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, BackupError>> {
+    pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
         Box::pin(async move {
             let rows = self.node.backups().await?.links;
             let described: Vec<_> = rows.iter().map(|row| Box::pin(self.show_link(&row.hub))).collect();
@@ -77,7 +78,7 @@ impl BackupService {
     }
 
     /// A link's state, and what a failover would lose now.
-    pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, BackupError>> {
+    pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move { Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await) })
     }
 
@@ -142,12 +143,12 @@ impl BackupService {
         &'a self,
         hub: &'a str,
         id: u64,
-    ) -> BoxFuture<'a, Result<LinkReceipt, BackupError>> {
+    ) -> BoxFuture<'a, Result<LinkReceipt, OperationError>> {
         Box::pin(async move {
             let link = self.link(hub).await?;
             let Some(transfer) = link.record.transfers.iter().find(|transfer| transfer.id == id) else {
                 let why = format!("the link of task hub {hub:?} has no receipt {id}");
-                return Err(BackupError::Recorded(&codes::LINK_NOT_FOUND, why));
+                return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
             };
             let mut receipt = LinkReceipt { partitions: partitions(&transfer.cut), ..summary(hub, transfer) };
             let requests = match transfer.lost {

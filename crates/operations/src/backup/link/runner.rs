@@ -10,13 +10,14 @@ use engine::id::NodeId;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use node::layout::ReplicasWanted;
+use procedures::OperationError;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, TaskSet};
 
 use super::host::NodeHost;
 use super::monitor::Monitor;
 use super::{Link, refused};
-use crate::backup::{BackupError, BackupService, is_in_use};
+use crate::backup::{BackupService, is_in_use};
 
 /// The pause between rounds while ownership is moving, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
@@ -111,7 +112,7 @@ async fn advance(
     service: &BackupService,
     controller: &mut Controller,
     link: &Link,
-) -> Result<bool, BackupError> {
+) -> Result<bool, OperationError> {
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
     let record = controller.round(&host, &store, &link.record).await?;
     let is_promoting = record.owner.cluster == link.cluster
@@ -121,7 +122,7 @@ async fn advance(
 }
 
 /// Chooses the hub's future voters. Nodes that have tables keep them while they are eligible.
-async fn assign(service: &BackupService, link: &mut Link) -> Result<(), BackupError> {
+async fn assign(service: &BackupService, link: &mut Link) -> Result<(), OperationError> {
     if link.row.reserved == 0 {
         return service.step_link(&link.row, LinkStep::Retire(0)).await;
     }

@@ -15,10 +15,11 @@ use engine::catalog::backup::{LinkRow, Transferred};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use futures_util::future::join_all;
 use peers::node_calls::{NodeCall, Service};
+use procedures::OperationError;
 use prost::Message;
 use tokio::time::timeout;
 
-use crate::backup::{BackupError, BackupService, off_runtime, sources};
+use crate::backup::{BackupService, off_runtime, sources};
 
 const CALL: NodeCall<Call, Report> = NodeCall::protobuf(Service::StandbyStager);
 /// A longer task continues, and a later call finds it finished.
@@ -67,7 +68,7 @@ pub(super) struct Report {
     /// Whether this call's task got as far as the archive allows.
     #[prost(bool, tag = "2")]
     pub(super) is_done: bool,
-    /// See [`BackupError::record`].
+    /// See [`OperationError::record`].
     #[prost(string, tag = "3")]
     pub(super) error: String,
     /// The download of a running task.
@@ -171,7 +172,7 @@ impl BackupService {
     }
 
     /// `None` if there is nothing to run, or an earlier task is still running.
-    async fn run_stager_task(&self, stager: &Stager, call: &Call) -> Result<Option<Report>, BackupError> {
+    async fn run_stager_task(&self, stager: &Stager, call: &Call) -> Result<Option<Report>, OperationError> {
         let Some(task) = call.task.clone().filter(|task| *task != Task::Status(())) else { return Ok(None) };
         let patience = if stager.last_report(call).cut.is_some() { STATUS_WAIT } else { Duration::ZERO };
         let Ok(mut tables) = timeout(patience, Arc::clone(&stager.tables).lock_owned()).await else {
@@ -275,6 +276,6 @@ fn report(cut: Result<Option<StandbyCut>, Error>, stopped: Option<Error>) -> Rep
     let is_final = |error: &Error| error.is_damage() || matches!(error, Error::NoRestorePoint(_));
     let is_done = cut.is_ok() && stopped.as_ref().is_none_or(is_final);
     let error = stopped.or_else(|| cut.as_ref().err().cloned());
-    let error = error.map(|error| BackupError::from(error).record()).unwrap_or_default();
+    let error = error.map(|error| OperationError::from(error).record()).unwrap_or_default();
     Report { cut: cut.ok().flatten(), is_done, error, transferred: Transferred::default() }
 }

@@ -20,10 +20,11 @@ use futures_util::future::BoxFuture;
 use node::Hub;
 use node::access::audit_event;
 use partition::messages::Unavailable;
+use procedures::OperationError;
 
 use self::scan::{Found, Scan};
 pub(super) use self::scan::{client_request, for_each_applied};
-use super::{BackupError, BackupService, Selector, require_edition};
+use super::{BackupService, Selector, require_edition};
 
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
@@ -44,7 +45,7 @@ impl BackupService {
         &self,
         request: Replay,
         meter: Arc<Meter>,
-    ) -> BoxFuture<'_, Result<ReplayReceipt, BackupError>> {
+    ) -> BoxFuture<'_, Result<ReplayReceipt, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let Replay { selector, options, by, .. } = &request;
@@ -52,7 +53,7 @@ impl BackupService {
             if !options.dry_run
                 && hub.maintenance_of_all().await?.iter().any(|it| !it.state.freezes.is_empty())
             {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "task hub {0:?} is frozen; run `outlast hub thaw {0}` first",
                     target.name
                 )));
@@ -117,13 +118,13 @@ impl BackupService {
     }
 
     /// The archive, and the position in each partition after which to read it.
-    async fn replay_start(&self, selector: &Selector) -> Result<(Archive, Vec<CutPoint>), BackupError> {
+    async fn replay_start(&self, selector: &Selector) -> Result<(Archive, Vec<CutPoint>), OperationError> {
         if selector.at.is_some() {
             let point = self.restore_point(selector).await?;
             return Ok((point.archive, point.cut.points));
         }
         let Some(origin) = self.node.current_hub(&selector.hub).await?.0.origin else {
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "task hub {:?} was not restored from a backup; pass --since to choose the window",
                 selector.hub
             )));

@@ -18,10 +18,11 @@ use engine::partition::effect::Effect;
 use engine::partition::view;
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
+use procedures::OperationError;
 
 use super::{Replay, took_effect};
+use crate::backup::Scratch;
 use crate::backup::instance::staged_value;
-use crate::backup::{BackupError, Scratch};
 
 /// Bounds on what one replay holds in memory.
 const COMMANDS_MAX: usize = 10_000;
@@ -63,7 +64,7 @@ impl Scan {
         start: CutPoint,
         last: u64,
         scratch: &Scratch,
-    ) -> Result<(), BackupError> {
+    ) -> Result<(), OperationError> {
         let (archive, meter) = (self.archive.clone(), Arc::clone(&self.meter));
         for_each_applied((&archive, partition), (start, last), scratch, &meter, &mut |applied, table| {
             if self.request.until.is_some_and(|until| applied.at > until) {
@@ -103,7 +104,7 @@ impl Scan {
         Some(Found { partition, index, at, id, command, listed })
     }
 
-    fn keep(&mut self, mut found: Found, table: &mut StagedTable) -> Result<(), BackupError> {
+    fn keep(&mut self, mut found: Found, table: &mut StagedTable) -> Result<(), OperationError> {
         let mut read = Ok(());
         payload::visit_texts(&mut found.command, &mut |text| match Reference::parse(text)
             .map(|it| staged_value(table, it))
@@ -121,7 +122,7 @@ impl Scan {
         self.bytes += found.command.encoded_len();
         self.found.push(found);
         if self.found.len() > COMMANDS_MAX || self.bytes > BYTES_MAX {
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "the window holds more than {COMMANDS_MAX} commands or {} MiB; split it with --until and --since",
                 BYTES_MAX >> 20
             )));
@@ -143,8 +144,8 @@ pub(in crate::backup) async fn for_each_applied(
     (start, last): (CutPoint, u64),
     scratch: &Scratch,
     meter: &Meter,
-    visit: &mut dyn FnMut(Applied, &mut StagedTable) -> Result<bool, BackupError>,
-) -> Result<(), BackupError> {
+    visit: &mut dyn FnMut(Applied, &mut StagedTable) -> Result<bool, OperationError>,
+) -> Result<(), OperationError> {
     let mut entries = Entries::open(archive, partition, (start.index, last), meter).await?;
     let mut table =
         Source::open(archive, partition, start, meter).await?.stage(&scratch.disk, &scratch.path).await?;

@@ -9,9 +9,10 @@ use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HUB_DEFAULT;
 use node::access::audit_event;
+use procedures::OperationError;
 
 use super::{RestorePlan, Target};
-use crate::backup::{BackupError, BackupService, Location, RestorePoint, require_edition};
+use crate::backup::{BackupService, Location, RestorePoint, require_edition};
 
 /// The arguments of a cluster restore.
 #[derive(Debug, Clone, Default)]
@@ -43,7 +44,10 @@ pub struct ClusterPlan {
 
 impl BackupService {
     /// Reads the newest catalog snapshot and plans the restore of each hub. Changes nothing.
-    pub async fn plan_cluster_restore(&self, request: &ClusterRequest) -> Result<ClusterPlan, BackupError> {
+    pub async fn plan_cluster_restore(
+        &self,
+        request: &ClusterRequest,
+    ) -> Result<ClusterPlan, OperationError> {
         require_edition(&self.node).await?;
         let url = request.from.parse::<Location>()?.url().to_owned();
         let (jobs, existing) = (self.node.backups().await?.restores, self.node.hubs().await?);
@@ -51,7 +55,7 @@ impl BackupService {
         if let Some(hub) =
             existing.iter().find(|hub| hub.name != HUB_DEFAULT && !is_restored(hub.origin.as_ref()))
         {
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "this cluster is not empty: it has task hub {:?}; start a new cluster, or use `outlast hub restore --from`",
                 hub.name
             )));
@@ -76,12 +80,12 @@ impl BackupService {
                 left_out.push((hub.name.clone(), "backup was not enabled for it".to_owned()));
             } else {
                 hubs.push(Box::pin(self.plan_hub(hub, request.at)).await.map_err(|error| {
-                    let code = if matches!(error, BackupError::Hub(_)) {
+                    let code = if matches!(error, OperationError::Hub(_)) {
                         &runtime::observe::codes::RESTORE_REFUSED
                     } else {
                         error.code()
                     };
-                    BackupError::Recorded(
+                    OperationError::Coded(
                         code,
                         format!(
                             "cannot restore {0:?}: {error}; to restore the others, pass --skip {0}",
@@ -94,7 +98,7 @@ impl BackupService {
         Ok(ClusterPlan { snapshot, hubs, earlier, left_out })
     }
 
-    async fn plan_hub(&self, hub: &CatalogHub, at: Option<Timestamp>) -> Result<RestorePlan, BackupError> {
+    async fn plan_hub(&self, hub: &CatalogHub, at: Option<Timestamp>) -> Result<RestorePlan, OperationError> {
         // A restored hub that was never thawed has no archive of its own.
         let (url, id) = match hub.origin.as_ref().filter(|_| hub.url.is_empty()) {
             Some(origin) => (origin.url.clone(), &origin.archive),
@@ -102,7 +106,7 @@ impl BackupService {
         };
         let (archive, descriptor) = self.stores.bucket(&url)?.open(id).await?;
         if archive.superseded().await?.is_some() {
-            return Err(BackupError::Superseded(hub.name.clone()));
+            return Err(OperationError::Superseded(hub.name.clone()));
         }
         let cut = Timeline::load(&archive).await?.cut(at).await?;
         let backup = SetBackup { url: url.clone(), keep_days: descriptor.keep_days, ..SetBackup::default() };
@@ -117,7 +121,7 @@ impl BackupService {
         &'a self,
         plan: &'a ClusterPlan,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, BackupError>> {
+    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
         Box::pin(async move {
             let snapshot = &plan.snapshot;
             let detail =
@@ -182,7 +186,7 @@ fn relocate(snapshot: &mut CatalogSnapshot, archives: &[String], url: &str) {
 }
 
 /// The only cluster that is neither taken over by another nor an unthawed restore.
-fn choose<'a>(snapshots: &'a [CatalogSnapshot], url: &str) -> Result<&'a CatalogSnapshot, BackupError> {
+fn choose<'a>(snapshots: &'a [CatalogSnapshot], url: &str) -> Result<&'a CatalogSnapshot, OperationError> {
     let source =
         |hub: &'a CatalogHub| hub.origin.as_ref().filter(|origin| origin.supersedes).map(|it| &it.archive);
     let taken: Vec<_> = snapshots
@@ -210,7 +214,7 @@ fn choose<'a>(snapshots: &'a [CatalogSnapshot], url: &str) -> Result<&'a Catalog
         format!("{} ({} hubs, saved {})", it.cluster, it.hubs.len(), show_time(it.at.into()))
     };
     let choices = Vec::from_iter(snapshots.iter().map(show)).join(", ");
-    Err(BackupError::Refused(format!(
+    Err(OperationError::RestoreRefused(format!(
         "several clusters back up to {url}; pass --cluster with one of {choices}"
     )))
 }

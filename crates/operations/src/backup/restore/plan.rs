@@ -8,9 +8,10 @@ use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
 use node::layout::{Layout, ReplicasWanted};
+use procedures::OperationError;
 use runtime::observe::codes;
 
-use crate::backup::{BackupError, BackupService, JobHost, RestorePoint, publish, require_edition};
+use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_edition};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
 const LINEAGE_LEAP: u64 = 16;
@@ -42,12 +43,12 @@ impl BackupService {
         point: RestorePoint,
         target: &Target,
         requested: Option<Timestamp>,
-    ) -> Result<RestorePlan, BackupError> {
+    ) -> Result<RestorePlan, OperationError> {
         require_edition(&self.node).await?;
         let (Target::New(name) | Target::Replace(name)) = target;
         let (layout, backups) = (self.node.layout().await?, self.node.backups().await?);
         if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "restore {} to {name:?} is still running; wait for it or cancel it",
                 job.id
             )));
@@ -99,7 +100,7 @@ impl BackupService {
     }
 
     /// Returns the hub to be replaced.
-    fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, BackupError> {
+    fn check_target<'a>(target: &Target, layout: &'a Layout) -> Result<Option<&'a HubView>, OperationError> {
         let (Target::New(name) | Target::Replace(name)) = target;
         match (target, layout.hubs.iter().find(|hub| hub.name == *name)) {
             (_, Some(hub)) if hub.deleted.is_some() => Err(HubError::Deleted(name.clone()).into()),
@@ -115,7 +116,7 @@ impl BackupService {
         &self,
         mut hub: CreateHub,
         layout: &Layout,
-    ) -> Result<(CreateHub, NodeId, Vec<String>), BackupError> {
+    ) -> Result<(CreateHub, NodeId, Vec<String>), OperationError> {
         let (mut warnings, me) = (Vec::new(), self.node.gateway().me());
         let has_site = |site: &str| match layout.nodes.is_empty() {
             true => site == self.node.config().location.site,
@@ -154,7 +155,7 @@ impl BackupService {
     }
 
     /// Records a planned restore in the catalog. From then on it runs without the caller.
-    pub async fn begin_restore(&self, plan: &RestorePlan, by: &str) -> Result<RestoreJob, BackupError> {
+    pub async fn begin_restore(&self, plan: &RestorePlan, by: &str) -> Result<RestoreJob, OperationError> {
         let job = RestoreJob { by: by.to_owned(), ..plan.job.clone() };
         self.change(&plan.job.hub.name, by, Command::BeginRestore(Box::new(job))).await?;
         let jobs = self.node.backups().await?.restores;
@@ -164,19 +165,21 @@ impl BackupService {
     }
 
     /// A running restore, or its receipt.
-    pub async fn restore_job(&self, id: u32) -> Result<RestoreJob, BackupError> {
+    pub async fn restore_job(&self, id: u32) -> Result<RestoreJob, OperationError> {
         let job = self.node.backups().await?.restores.into_iter().find(|job| job.id == id);
-        job.ok_or_else(|| BackupError::Refused(format!("there is no restore {id}")))
+        job.ok_or_else(|| OperationError::RestoreRefused(format!("there is no restore {id}")))
     }
 
     /// Aborts a restore that has not created its hub yet.
-    pub fn cancel_restore<'a>(&'a self, id: u32, by: &'a str) -> BoxFuture<'a, Result<(), BackupError>> {
+    pub fn cancel_restore<'a>(&'a self, id: u32, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let job = self.restore_job(id).await?;
             if job.stage() != RestoreStage::Staging {
-                return Err(BackupError::Refused(format!("restore {id} has ended and cannot be cancelled")));
+                return Err(OperationError::RestoreRefused(format!(
+                    "restore {id} has ended and cannot be cancelled"
+                )));
             }
-            let why = BackupError::Recorded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
+            let why = OperationError::Coded(&codes::RESTORE_FAILED, format!("cancelled by {by}")).record();
             self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
         })
     }

@@ -16,9 +16,10 @@ use futures_util::future::join_all;
 use node::layout::Layout;
 use partition::messages::Unavailable;
 use platform::Disk;
+use procedures::OperationError;
 use procedures::restore::RestoreHost;
 
-use crate::backup::{BackupError, JobHost, manage};
+use crate::backup::{JobHost, manage};
 
 /// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ struct Outage {
 }
 
 impl JobHost {
-    async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, BackupError> {
+    async fn outage(&self, view: &HubView, layout: &Layout) -> Result<Outage, OperationError> {
         let statuses = (0..).map(PartitionId).zip(manage::status(&self.node, &view.name).await?.partitions);
         let mut groups = Vec::from_iter(statuses.filter(|(_, it)| it.is_none()).map(|(it, _)| (view.id, it)));
         if groups.is_empty() {
@@ -54,14 +55,14 @@ impl JobHost {
         &self,
         view: &HubView,
         layout: &Layout,
-    ) -> Result<Option<String>, BackupError> {
+    ) -> Result<Option<String>, OperationError> {
         let (Outage { partitions, lost }, name) = (self.outage(view, layout).await?, &view.name);
         let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(" ");
         if partitions.is_empty() || !self.node.is_one_of_several() {
             return Ok(None);
         }
         if !self.node.unfenceable(layout, &lost).is_empty() {
-            return Err(BackupError::Refused(format!(
+            return Err(OperationError::RestoreRefused(format!(
                 "cannot replace {name:?}: unreachable nodes may still serve its partitions without a quorum; \
                  run `outlast partition recover {name} {numbers}` first, or restore under another name with --as"
             )));
@@ -76,10 +77,13 @@ impl JobHost {
         &self,
         job: &RestoreJob,
         operation: &Operation,
-    ) -> Result<(HubView, Outage), BackupError> {
+    ) -> Result<(HubView, Outage), OperationError> {
         let (view, hub) = self.node.current_hub(&job.hub.name).await?;
         if view.id.0 != job.replaces {
-            return Err(BackupError::Refused(format!("another task hub has taken the name {:?}", view.name)));
+            return Err(OperationError::RestoreRefused(format!(
+                "another task hub has taken the name {:?}",
+                view.name
+            )));
         }
         let outage = self.outage(&view, &self.node.layout().await?).await?;
         let available = hub.partition_ids().filter(|it| !outage.partitions.contains(it));
@@ -98,7 +102,7 @@ impl RestoreHost for JobHost {
         Ok(self.node.leases().await?.into_iter().find(|lease| lease.hub == hub.0))
     }
 
-    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, BackupError> {
+    async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, OperationError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if view.backup.is_enabled() && outage.partitions.is_empty() {
             let (_, hub) = self.node.current_hub(&view.name).await?;
@@ -113,7 +117,7 @@ impl RestoreHost for JobHost {
         Ok(outage.partitions.is_empty())
     }
 
-    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn fence_replaced(&self, job: &RestoreJob) -> Result<(), OperationError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if outage.partitions.is_empty() || !self.node.is_one_of_several() {
             return Ok(());
@@ -124,10 +128,10 @@ impl RestoreHost for JobHost {
         // The survivors are not sealed, so the fence must outlast their node leases too.
         let holders = layout.possible_holders(outage.partitions.iter().map(|it| (view.id, *it)));
         let fenced = self.node.fence(&lineages, &holders, &BTreeSet::new()).await;
-        fenced.map_err(|why| BackupError::Refused(why.to_string()))
+        fenced.map_err(|why| OperationError::RestoreRefused(why.to_string()))
     }
 
-    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn thaw_replaced(&self, job: &RestoreJob) -> Result<(), OperationError> {
         self.maintain_available(job, &Operation::Thaw(job.freeze_reason())).await.map(drop)
     }
 }

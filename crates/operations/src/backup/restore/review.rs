@@ -12,10 +12,11 @@ use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
+use procedures::OperationError;
 use runtime::observe::{codes, rfc3339};
 
 use super::{ClusterPlan, ClusterRequest, RestorePlan, Target};
-use crate::backup::{BackupError, BackupService, RestorePoint, Selector, TaskOutput, report};
+use crate::backup::{BackupService, RestorePoint, Selector, TaskOutput, report};
 
 /// How long a plan waits for a live hub to upload its pending entries.
 const FLUSH_WAIT: Duration = Duration::from_secs(10);
@@ -62,7 +63,7 @@ impl BackupService {
         &self,
         request: HubsRequest,
         meter: Arc<Meter>,
-    ) -> BoxFuture<'_, Result<TaskOutput, BackupError>> {
+    ) -> BoxFuture<'_, Result<TaskOutput, OperationError>> {
         Box::pin(async move {
             let HubsRequest { mut hubs, relative, preview, by } = request;
             let mut notes = Vec::new();
@@ -104,7 +105,7 @@ impl BackupService {
     }
 
     /// The cuts at the requested time, or else at the newest time that every hub has archived.
-    async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, BackupError> {
+    async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, OperationError> {
         let mut points = Vec::new();
         for (selector, _) in hubs {
             if selector.from.is_none() && selector.archive.is_none() {
@@ -134,14 +135,14 @@ impl BackupService {
     pub fn review_cluster<'a>(
         &'a self,
         request: &'a ClusterRequest,
-    ) -> BoxFuture<'a, Result<TaskOutput, BackupError>> {
+    ) -> BoxFuture<'a, Result<TaskOutput, OperationError>> {
         Box::pin(async move {
             let plan = self.plan_cluster_restore(request).await?;
             let (snapshot, mut shown) = (&plan.snapshot, describe(&plan.hubs));
             if let Some(name) =
                 request.skip.iter().find(|name| snapshot.hubs.iter().all(|hub| hub.name != **name))
             {
-                return Err(BackupError::Refused(format!(
+                return Err(OperationError::RestoreRefused(format!(
                     "cannot skip {name:?}: the backup has no such task hub; check its name"
                 )));
             }
@@ -170,7 +171,7 @@ impl BackupService {
         &'a self,
         plans: &'a [RestorePlan],
         by: &'a str,
-    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, BackupError>> {
+    ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
         Box::pin(async move {
             let mut jobs = self.node.backups().await?.restores;
             jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
@@ -211,12 +212,12 @@ impl BackupService {
 }
 
 /// Keeps an error from claiming that nothing was changed.
-fn after_starting(jobs: &[RestoreJob], error: BackupError) -> BackupError {
+fn after_starting(jobs: &[RestoreJob], error: OperationError) -> OperationError {
     if jobs.is_empty() {
         return error;
     }
     let hubs = Vec::from_iter(jobs.iter().map(|job| job.hub.name.as_str())).join(", ");
-    BackupError::Recorded(
+    OperationError::Coded(
         &codes::OUTCOME_UNKNOWN,
         format!("the restore of {hubs} has started, but the next one failed: {error}"),
     )

@@ -8,11 +8,11 @@ use engine::catalog::backup::{RestoreJob, RestoreStep};
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
-use procedures::{Progress, restore};
+use procedures::{OperationError, Progress, restore};
 use runtime::retry::RetryPolicy;
 use runtime::tasks::Supervisor;
 
-use crate::backup::{BackupError, BackupService, JobHost, is_in_use};
+use crate::backup::{BackupService, JobHost, is_in_use};
 
 /// A job moves to another node when its founder has been unresponsive for this many failure timeouts.
 const FOUNDER_TIMEOUTS: u32 = 3;
@@ -61,7 +61,7 @@ impl Job for Restores {
 }
 
 impl BackupService {
-    async fn replace_lost_founder(&self, job: &RestoreJob) -> Result<(), BackupError> {
+    async fn replace_lost_founder(&self, job: &RestoreJob) -> Result<(), OperationError> {
         if !self.node.leads_catalog() {
             return Ok(());
         }

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use object_store::path::Path;
+use procedures::OperationError;
 use url::Url;
-
-use crate::backup::BackupError;
 
 const URL_BYTES_MAX: usize = 1_024;
 
@@ -45,13 +44,13 @@ impl Location {
 }
 
 impl FromStr for Location {
-    type Err = BackupError;
+    type Err = OperationError;
 
     /// Errors never repeat the text, because it may contain a secret.
-    fn from_str(text: &str) -> Result<Self, BackupError> {
+    fn from_str(text: &str) -> Result<Self, OperationError> {
         const FORMS: &str =
             "use file:///DIRECTORY, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX";
-        let invalid = |why: &str| BackupError::Location(format!("invalid backup URL: {why}"));
+        let invalid = |why: &str| OperationError::Location(format!("invalid backup URL: {why}"));
         let text = text.trim();
         let url = Url::from_file_path(text).or_else(|()| Url::parse(text)).map_err(|_| invalid(FORMS))?;
         if url.as_str().len() > URL_BYTES_MAX {

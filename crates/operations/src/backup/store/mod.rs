@@ -17,6 +17,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 use platform::{Disk, Mode};
+use procedures::OperationError;
 use procedures::uploader::MOUNT_ADVICE;
 use runtime::config;
 
@@ -25,7 +26,6 @@ use self::directory::Directory;
 use self::http::Transport;
 use self::location::Backend;
 pub use self::location::Location;
-use super::BackupError;
 
 const CREDENTIALS_BYTES_MAX: usize = 64 << 10;
 const CLIENTS_MAX: usize = 64;
@@ -59,10 +59,13 @@ impl Stores {
         location: &Location,
         config: &config::Backup,
         disk: &dyn Disk,
-    ) -> Result<Arc<dyn Client>, BackupError> {
+    ) -> Result<Arc<dyn Client>, OperationError> {
         let read = |path: &Path| {
             read_options(disk, path).map_err(|why| {
-                BackupError::Location(format!("cannot use backup.credentials_file {}: {why}", path.display()))
+                OperationError::Location(format!(
+                    "cannot use backup.credentials_file {}: {why}",
+                    path.display()
+                ))
             })
         };
         let options = config.credentials_file.as_deref().map(read).transpose()?.unwrap_or_default();
@@ -72,7 +75,7 @@ impl Stores {
             return Ok(client.clone());
         }
         let client = build(location, &key.1, config).map_err(|why| {
-            BackupError::Location(format!("the node's settings for {} are invalid: {why}", key.0))
+            OperationError::Location(format!("the node's settings for {} are invalid: {why}", key.0))
         })?;
         if clients.len() >= CLIENTS_MAX {
             clients.clear();
