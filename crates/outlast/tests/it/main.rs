@@ -49,6 +49,7 @@ mod services;
 mod sites;
 mod stateful;
 mod stores;
+mod task_panics;
 mod tour;
 mod until;
 mod upgrade;

@@ -3,4 +3,4 @@
 mod data_loss;
 mod diagnosis;
 mod offline;
-mod online;
+pub(crate) mod online;

@@ -23,13 +23,13 @@ pub(super) fn words(command: &str) -> Vec<&str> {
 }
 
 /// Runs a command, again while the cluster is unavailable.
-pub(super) fn run(server: &Server, command: &str) -> Value {
+pub(crate) fn run(server: &Server, command: &str) -> Value {
     server.ask_until(&words(command), |answer| !answer.is_null())
 }
 
 /// Repeats a command until its output has `text`, since nodes notice a failure at different times.
 #[track_caller]
-pub(super) fn says(server: &Server, command: &str, text: &str) {
+pub(crate) fn says(server: &Server, command: &str, text: &str) {
     until(|| {
         let mut program = server.outlast(&words(command));
         let (_, output) = (program.ended(), program.so_far());
@@ -46,7 +46,7 @@ fn time(value: &Value) -> Timestamp {
 }
 
 /// The creation time of each instance.
-pub(super) fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
+pub(crate) fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestamp> {
     let listed = run(server, &format!("--hub {hub} instance list --limit 1000"));
     items(&listed["instances"])
         .iter()
@@ -55,7 +55,7 @@ pub(super) fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestam
 }
 
 /// The nodes of each partition, once no replica moves or lags.
-pub(super) fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
+pub(crate) fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
     cluster.ask_until(0, &words("node list"), |it| {
         items(&it["nodes"]).iter().all(|it| it["silent_since"].is_null())
     });
