@@ -103,14 +103,13 @@ impl Server {
         let addresses = listening.addresses();
         let metrics = Arc::new(Metrics::new(outlast_proto::VERSION, platform.clock.wall()));
         let (phase, _) = watch::channel(Phase::Serving);
-        let until = |wanted: Phase| reached(phase.subscribe(), wanted);
         let listeners = Supervisor::new(Arc::clone(&platform.clock));
         let cancel_listeners = listeners.cancel_on_drop();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
         let doors = Authenticators::new(&config, &platform, api.access())?;
         for listener in listening.http {
-            let stopped = until(Phase::Stopped);
+            let stopped = reached(phase.subscribe(), Phase::Stopped);
             let door = doors.of(&listener, Protocol::Http);
             let router = http_api::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
             listeners
@@ -134,9 +133,7 @@ impl Server {
         let backup = BackupService::new(Arc::clone(&stores));
         api.serve_backup(Arc::clone(&backup));
         api.serve_node(Arc::clone(&node));
-        operations::offline::announce::spawn(&stores, &tasks);
-        operations::unattended::spawn(&stores, &until_drain);
-        watchdog::spawn(&node, &tasks);
+        spawn_background(&backup, &addresses, &tasks, &until_drain);
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
             let door = doors.of(&listener, Protocol::Grpc);
@@ -148,18 +145,7 @@ impl Server {
         node::otlp::spawn(&node, &traces, &tasks);
         let agent = Agent::new(Arc::clone(&stores), Arc::clone(api.access()), service_endpoints(&addresses));
         hosting::spawn(&agent, &tasks);
-        operations::faults::spawn(&stores, grpc_urls(&addresses), &until_drain);
         doors.watch(&node, &tasks);
-        background::spawn_dispatch_ticks(&node, &tasks);
-        events::spawn(&node, &tasks);
-        schedules::spawn(&node, &until_drain);
-        retention::spawn(&node, &until_drain);
-        operations::recovery::spawn(&stores, &until_drain);
-        operations::upgrade::spawn(&node, &until_drain);
-        let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
-        operations::backup::spawn(&backup, &tasks, listens.unwrap_or_default());
-        queued::spawn(&node, &until_drain);
-        spawn_warnings(&node, &tasks);
         Ok(Self {
             tasks,
             until_drain,
@@ -186,7 +172,9 @@ impl Server {
     pub async fn locks_everybody_out(&self) -> bool {
         let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded().contains(address));
         let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
-        is_closed && is_only_one && self.node.credentials().await.is_ok_and(|known| known.is_empty())
+        is_closed
+            && is_only_one
+            && self.node.catalog().credentials().await.is_ok_and(|known| known.is_empty())
     }
 
     /// Where gRPC is served; the addresses of `grpc.listen_tls` come last.
@@ -260,6 +248,29 @@ impl Server {
         }
         self.node.stop().await
     }
+}
+
+fn spawn_background(
+    backup: &Arc<BackupService>,
+    addresses: &Addresses,
+    tasks: &Supervisor,
+    until_drain: &Supervisor,
+) {
+    let (node, stores) = (backup.node(), backup.stores());
+    watchdog::spawn(node, tasks);
+    background::spawn_dispatch_ticks(node, tasks);
+    events::spawn(node, tasks);
+    schedules::spawn(node, until_drain);
+    retention::spawn(node, until_drain);
+    queued::spawn(node, until_drain);
+    spawn_warnings(node, tasks);
+    operations::offline::announce::spawn(stores, tasks);
+    operations::unattended::spawn(stores, until_drain);
+    operations::faults::spawn(stores, grpc_urls(addresses), until_drain);
+    operations::recovery::spawn(stores, until_drain);
+    operations::upgrade::spawn(node, until_drain);
+    let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
+    operations::backup::spawn(backup, tasks, listens.unwrap_or_default());
 }
 
 /// Hosted services use the first listener of each protocol.
