@@ -127,7 +127,7 @@ async fn revoke(State(app): State<App>, NamePath(name): NamePath) -> Result<Stat
 async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Problem> {
     let caller = app.caller()?;
     permit(&caller, Need::Somewhere(Action::Secure), "")?;
-    let mut credentials = app.node()?.credentials().await?;
+    let mut credentials = app.node()?.catalog().credentials().await?;
     credentials.retain(|known| authorize_credential(&caller, &known.hubs).is_ok());
     Ok(credentials)
 }
@@ -135,7 +135,8 @@ async fn manageable_credentials(app: &App) -> Result<Vec<CredentialView>, Proble
 async fn change(app: &App, command: Command, name: &str) -> Result<(), Problem> {
     let reply = app.api.change_access(audited(app.caller()?.name(), command)).await?;
     let Reply::Refused(refusal) = reply else { return Ok(()) };
-    let count = if refusal == Refusal::Invalid { app.node()?.credentials().await?.len() } else { 0 };
+    let count =
+        if refusal == Refusal::Invalid { app.node()?.catalog().credentials().await?.len() } else { 0 };
     Err(refused(refusal, name, count))
 }
 
@@ -166,7 +167,7 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let now = app.api.wall();
-    let mut waiting = app.node()?.approvals().await?;
+    let mut waiting = app.node()?.catalog().approvals().await?;
     waiting.retain(|row| Timestamp::from(row.expires) > now);
     Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))
 }
@@ -213,7 +214,7 @@ async fn audit(
         return Err(Problem::new(&codes::PARAMETER_INVALID, format!("after: {after} is out of range")));
     }
     let read = Box::pin(async {
-        let page = app.node()?.audit_events(after, limit).await?;
+        let page = app.node()?.catalog().audit_events(after, limit).await?;
         // Names are optional, so a failed layout read must not hide the log.
         Ok((page, app.node()?.layout().await.unwrap_or_default()))
     });

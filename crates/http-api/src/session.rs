@@ -33,12 +33,12 @@ async fn show(State(app): State<App>) -> Result<JsonBody<Session>, Problem> {
         Principal::Local | Principal::Node(_) => None,
     };
     let (node, serving) = (app.node()?, app.api.serves());
-    let cached = Arc::clone(&node.known().borrow());
+    let cached = node.catalog().cached();
     // A single node can always read its catalog.
     let current = if !node.is_one_of_several() {
-        node.hubs().await.ok()
+        node.catalog().hubs().await.ok()
     } else if serving {
-        soon(node.hubs()).await
+        soon(node.catalog().hubs()).await
     } else {
         None
     };

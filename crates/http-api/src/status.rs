@@ -32,16 +32,16 @@ impl NodeApi {
         let mut warnings = Vec::new();
         // Concurrent, because each may use the whole timeout.
         let (views, leases, cluster_settings, credentials, reports) = tokio::join!(
-            soon(node.hubs()),
-            soon(node.leases()),
-            soon(node.cluster_settings()),
-            soon(node.credentials()),
-            soon(node.reports())
+            soon(node.catalog().hubs()),
+            soon(node.catalog().leases()),
+            soon(node.catalog().cluster_settings()),
+            soon(node.catalog().credentials()),
+            soon(node.catalog().reports())
         );
         let views = match views {
             Some(views) => views,
             None => {
-                let known = Arc::clone(&node.known().borrow());
+                let known = node.catalog().cached();
                 warnings.push(catalog_unavailable(known.heard_at));
                 known.hubs.clone()
             }
@@ -55,7 +55,7 @@ impl NodeApi {
         warnings.extend(in_doubt(node));
         warnings.extend(clock_wrong(node));
         warnings.extend(of_queue(node.queued()));
-        let nodes = Arc::clone(&node.known().borrow());
+        let nodes = node.catalog().cached();
         let absent = node.absent(&nodes.nodes);
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));
         warnings.extend(nodes.nodes.iter().flat_map(|node| slow(node, &absent)));
@@ -65,7 +65,7 @@ impl NodeApi {
             let detail = format!("hub {hub}: no leader for partitions {list}");
             warnings.push(warning(&codes::PARTITION_LEADERLESS, detail));
         }
-        let cluster_settings = cluster_settings.unwrap_or_else(|| node.known().borrow().cluster_settings);
+        let cluster_settings = cluster_settings.unwrap_or_else(|| node.catalog().cached().cluster_settings);
         if cluster_settings.lock() == Lock::Broken {
             warnings.push(warning(
                 &codes::LOCK_BROKEN,
@@ -152,8 +152,8 @@ impl NodeApi {
 
     fn name(&self) -> String {
         let Some(node) = self.node.get() else { return String::new() };
-        let (me, known) = (node.gateway().me(), node.known());
-        let name = known.borrow().node(me).map(|node| node.name.clone());
+        let (me, layout) = (node.gateway().me(), node.catalog().cached());
+        let name = layout.node(me).map(|node| node.name.clone());
         name.unwrap_or_else(|| me.to_string())
     }
 

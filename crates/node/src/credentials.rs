@@ -134,7 +134,7 @@ impl Access {
     /// Refreshes the cache from the catalog.
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
-        self.learn_from(node.unless_older(node.credentials()), |on_disk, now| {
+        self.learn_from(node.catalog().unless_older(node.catalog().credentials()), |on_disk, now| {
             node.keep_credentials(on_disk, now)
         })
         .await
@@ -158,9 +158,9 @@ impl Access {
         node: &Node,
         command: catalog::Command,
     ) -> Result<catalog::Reply, Unavailable> {
-        let reply = node.change_layout(command).await?;
+        let reply = node.catalog().propose(command).await?;
         if reply == catalog::Reply::Noted {
-            node.catalog_moved();
+            node.catalog().announce_change();
             // The change is committed regardless, and `follow` retries the refresh.
             let _not_yet_here = self.ask(node).await;
         }

@@ -23,7 +23,7 @@ impl Node {
             // A standby has no hub open, and would create one under the other spelling.
             return Box::pin(self.respell_linked(name)).await;
         }
-        let mut hubs = Box::pin(self.unless_older(self.hubs())).await?;
+        let mut hubs = self.catalog.unless_older(self.catalog.hubs()).await?;
         hubs.retain(|hub| hub.name == name || hub.deleted.is_none() && hub.name.eq_ignore_ascii_case(name));
         Ok(match hubs.as_slice() {
             [only] if only.name != name => Some(only.name.clone()),
@@ -48,11 +48,11 @@ mod tests {
         let member = start(&net, 1, SimDisk::new(1)).await;
         let node = &member.node;
         member.has_voters(1).await;
-        until(async || node.has_edition(BACKUP_SINCE).await == Ok(true)).await;
+        until(async || node.catalog().has_edition(BACKUP_SINCE).await == Ok(true)).await;
         let mut join = JoinLink::default();
         join.config.cluster = "east".to_owned();
         let join = ChangeLink { hub: "retired".to_owned(), step: Some(LinkStep::Join(join)) };
-        node.change_layout(Command::ChangeLink(join)).await.unwrap();
+        node.catalog().propose(Command::ChangeLink(join)).await.unwrap();
         until(async || node.respell_hub("Retired").await.is_ok_and(|it| it.is_some())).await;
 
         let still_open = member.hub().await;

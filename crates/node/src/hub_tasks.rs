@@ -147,7 +147,7 @@ impl Node {
 
     /// Changes an existing hub, then waits for older hub syncs so that they cannot undo the caller's next step.
     pub(super) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
-        let reply = self.change_catalog(name, command).await?;
+        let reply = self.catalog.change_hub(name, command).await?;
         self.after_older_looks().await;
         Ok(reply)
     }
@@ -155,7 +155,7 @@ impl Node {
     /// Drops, closes and opens hubs to match the catalog. A hub that fails to open does not block the others.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
         let _looking = self.looking_at_hubs.read().await;
-        let (here, known) = (self.hubs_here(), self.unless_older(self.hubs()).await?);
+        let (here, known) = (self.hubs_here(), self.catalog.unless_older(self.catalog.hubs()).await?);
         for removed in control::reconciler::removed_hubs(here, &known) {
             self.drop_hub(removed).await;
         }

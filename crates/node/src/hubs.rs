@@ -137,12 +137,12 @@ impl Node {
             Err(HubError::NotFound(_)) if self.config.hubs.create_on_use => {
                 // A late call of a drill's worker must not bring back its removed scratch hub.
                 if catalog::drills::is_scratch_name(name)
-                    && self.drills(None).await?.drills.iter().any(|it| it.hub == name)
+                    && self.catalog.drills(None).await?.drills.iter().any(|it| it.hub == name)
                 {
                     return Err(HubError::NotFound(name.to_owned()));
                 }
                 // Check first: each refusal would add an audit event, and callers retry constantly.
-                if self.cluster_settings().await?.lock() == Lock::Locked {
+                if self.catalog.cluster_settings().await?.lock() == Lock::Locked {
                     return Err(HubError::Barred(catalog::Refusal::Locked));
                 }
                 let hubs = &self.config.hubs;
@@ -176,14 +176,14 @@ impl Node {
         if let standby @ HubError::Standby(..) = Box::pin(self.missing_hub(&hub.name)).await {
             return Err(standby);
         }
-        let is_kept = Box::pin(self.hubs()).await?.iter().any(|view| view.id == hub.id);
+        let is_kept = self.catalog.hubs().await?.iter().any(|view| view.id == hub.id);
         let name = hub.name.clone();
         Err(if is_kept { HubError::Deleted(name) } else { HubError::NotFound(name) })
     }
 
     async fn open_known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
         let _looking = self.looking_at_hubs.read().await;
-        match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
+        match self.catalog.unless_older(self.catalog.hubs()).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await,
             None => Err(Box::pin(self.missing_hub(name)).await),
@@ -219,8 +219,8 @@ impl Node {
         if wanted.volatile {
             self.has_memory_for(self.replicas_here(partitions, &placements))?;
         }
-        let drained = drained(layout, &self.leases().await?);
-        let follow_workers = self.has_edition(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
+        let drained = drained(layout, &self.catalog.leases().await?);
+        let follow_workers = self.catalog.has_edition(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
         Ok(catalog::CreateHub {
             name: name.to_owned(),
             partitions,
@@ -261,7 +261,7 @@ impl Node {
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
         // Some SDKs create their hub at every worker start. Keep those refusals out of the audit log.
-        match self.hubs().await?.into_iter().find(|hub| hub.name == name) {
+        match self.catalog.hubs().await?.into_iter().find(|hub| hub.name == name) {
             Some(hub) if hub.deleted.is_some() => return Err(HubError::Deleted(hub.name)),
             Some(hub) => return Err(HubError::Exists(hub.name)),
             None => {}
@@ -274,7 +274,7 @@ impl Node {
         }
         self.disk_room.for_a_hub()?;
         let (site, app) = (new.owner.clone().unwrap_or_default(), new.app.clone());
-        let reply = self.change_catalog(name, audited(by, catalog::Command::CreateHub(new))).await?;
+        let reply = self.catalog.change_hub(name, audited(by, catalog::Command::CreateHub(new))).await?;
         let hub = self.open_as_told(reply).await?;
         if !app.is_empty() {
             self.announce_first_owner(&hub, site, app).await;
@@ -301,11 +301,11 @@ impl Node {
         if plan.steps.iter().any(|step| matches!(step.command, Some(catalog::Command::CreateHub(_)))) {
             self.disk_room.for_a_hub()?;
         }
-        let reply = self.change_layout(catalog::Command::ApplyPlan(plan)).await?;
+        let reply = self.catalog.propose(catalog::Command::ApplyPlan(plan)).await?;
         if matches!(reply, catalog::Reply::Refused(_)) {
             return Ok(reply);
         }
-        self.catalog_moved();
+        self.catalog.announce_change();
         self.after_older_looks().await;
         let followed = self.follow_hubs().await;
         // Another hub may have been deleted while this one was opening.
@@ -351,7 +351,7 @@ impl Node {
 
     /// Removes a deleted hub permanently, with everything in it.
     pub async fn remove_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<(), HubError> {
-        let view = self.hubs().await?.into_iter().find(|hub| hub.name == name);
+        let view = self.catalog.hubs().await?.into_iter().find(|hub| hub.name == name);
         let command = catalog::Command::RemoveHub(catalog::RemoveHub { name: name.to_owned() });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
         to_its_end(async move {
@@ -437,7 +437,7 @@ impl Node {
     }
 
     pub(super) async fn open_hubs(&self) -> Result<(), StartError> {
-        let views = self.hubs().await.map_err(StartError::Catalog)?;
+        let views = self.catalog.hubs().await.map_err(StartError::Catalog)?;
         // The node may have stopped after a hub was removed but before its data was deleted.
         let known: BTreeSet<HubId> = views.iter().map(|view| view.id).chain([CATALOG]).collect();
         self.hubs_here().difference(&known).for_each(|gone| self.forget_replicas(*gone));

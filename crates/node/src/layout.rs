@@ -71,7 +71,7 @@ impl Node {
     pub(super) async fn layout_after(&self, last: &mut Option<LastAsked>) -> Result<Layout, Unavailable> {
         // Concurrently, so that the catalog leader needs only one quorum check.
         let ((cluster_settings, nodes), hubs, mut placements, position) = tokio::try_join!(
-            biased; self.catalog.query(query::Nodes), self.hubs(), self.placements(CATALOG), self.catalog.position()
+            biased; self.catalog.query(query::Nodes), self.catalog.hubs(), self.catalog.placements(CATALOG), self.catalog.position()
         )?;
         let at = self.platform.clock.monotonic();
         let holds = last.take().filter(|last| {
@@ -128,7 +128,7 @@ impl Node {
 
     /// Like [`Self::layout_heard_last`], but reads the on-disk cache if the node has only just started.
     pub fn layout_last_known(&self) -> Layout {
-        self.with_liveness(Layout::clone(&self.last_accepted_layout()))
+        self.with_liveness(Layout::clone(&self.catalog.last_accepted_layout()))
     }
 
     fn with_liveness(&self, layout: Layout) -> Layout {
@@ -217,9 +217,9 @@ mod tests {
         };
         let kept = tokio::time::timeout(PATIENCE, stands_still).await.expect("no hub is asked about");
         assert!(kept.absent.full.is_empty(), "the report of a full disk ends all the same");
-        let version = member.node.placements(hub).await.expect("an answer")[0].version;
+        let version = member.node.catalog().placements(hub).await.expect("an answer")[0].version;
         let place = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1] };
-        let reply = member.node.change_layout(catalog::Command::PlaceReplicas(place)).await;
+        let reply = member.node.catalog().propose(catalog::Command::PlaceReplicas(place)).await;
         let Ok(catalog::Reply::Placement(placed)) = reply else { panic!("no placement but {reply:?}") };
         let layout = member.node.layout_after(&mut last).await.expect("an answer");
         assert_eq!(layout.placement(hub, PartitionId(0)), Some(&placed));
@@ -231,7 +231,7 @@ mod tests {
     async fn new_hub_waits_briefly_for_joining_nodes_and_names_unresponsive_ones() {
         let (net, wanted) = (Net::new(), ReplicasWanted::default());
         let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-        first.node.known().wait_for(|layout| !layout.nodes.is_empty()).await.expect("it is registered");
+        first.node.catalog().watch().wait_for(|layout| !layout.nodes.is_empty()).await;
         for id in [2, 3] {
             let join = catalog::RegisterNode { join: vec![id; 16].into(), ..about(NodeId(id.into())) };
             first.node.register(join).await.expect("an answer").expect("it may join");

@@ -77,7 +77,7 @@ impl Node {
         let command = audited(by, catalog::Command::SetLimits(command));
         to_its_end(async move {
             let (catalog::Reply::Done(view) | catalog::Reply::Unchanged(view)) =
-                node.change_catalog(&name, command).await?
+                node.catalog().change_hub(&name, command).await?
             else {
                 return Err(Unavailable::Unknown.into());
             };

@@ -39,7 +39,7 @@ pub(super) async fn check_owned(hub: Arc<Hub>) -> Result<Arc<Hub>, HubError> {
 impl Node {
     /// The error for a name that no hub has.
     pub async fn missing_hub(&self, name: &str) -> HubError {
-        let links = match self.backups().await {
+        let links = match self.catalog.backups().await {
             Ok(backups) => backups.links,
             Err(error) => return error.into(),
         };
@@ -54,10 +54,10 @@ impl Node {
         if self.is_one_of_several() && self.catalog.cached().cluster_settings.backup_generation == 0 {
             return Ok(None);
         }
-        let mut links = self.backups().await?.links;
+        let mut links = self.catalog.backups().await?.links;
         links.retain(|link| link.hub.eq_ignore_ascii_case(name));
         let [only] = &links[..] else { return Ok(None) };
-        let is_exact = only.hub == name || self.hubs().await?.iter().any(|hub| hub.name == name);
+        let is_exact = only.hub == name || self.catalog.hubs().await?.iter().any(|hub| hub.name == name);
         Ok((!is_exact).then(|| only.hub.clone()))
     }
 

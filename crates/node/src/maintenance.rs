@@ -87,7 +87,7 @@ impl Node {
     /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
     pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
         let _looking = self.looking_at_hubs.read().await;
-        match Box::pin(self.unless_older(self.hubs())).await?.into_iter().find(|hub| hub.name == name) {
+        match self.catalog.unless_older(self.catalog.hubs()).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
             None => Err(Box::pin(self.missing_hub(name)).await),
@@ -96,7 +96,7 @@ impl Node {
 
     /// Makes every node open and close its hubs as the catalog now lists them.
     pub fn refresh_hubs(&self) {
-        self.catalog_moved();
+        self.catalog.announce_change();
         self.catalog.hubs_in_doubt.notify_one();
     }
 }

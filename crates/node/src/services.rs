@@ -9,7 +9,7 @@ impl Node {
     /// The cluster's nodes as last read. A single server is not registered, and appears as `local`.
     pub fn service_hosts(&self) -> Vec<NodeView> {
         if self.is_one_of_several() {
-            return self.last_accepted_layout().nodes.clone();
+            return self.catalog.last_accepted_layout().nodes.clone();
         }
         let location = &self.config.location;
         let view = alone(self.gateway().me(), &location.site);

@@ -208,7 +208,8 @@ impl Node {
         if let Err(hold) = choose(&[]) {
             return Some(Err(hold));
         }
-        let (_, changes) = timeout(ANSWER_WAIT, self.lease_and_changes(HubId(lease.hub))).await.ok()?.ok()?;
+        let (_, changes) =
+            timeout(ANSWER_WAIT, self.catalog.lease_and_changes(HubId(lease.hub))).await.ok()?.ok()?;
         Some(choose(&changes))
     }
 }

@@ -61,7 +61,7 @@ impl Job for EnableBackup {
 }
 
 async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), OperationError> {
-    if stores.node().backups().await?.default.is_none() {
+    if stores.node().catalog().backups().await?.default.is_none() {
         let command =
             stores.prepare_enable("", url, stores.node().config().bootstrap.backup_keep_days).await?;
         set_backup(stores, command, ACTOR).await?;

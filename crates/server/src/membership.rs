@@ -301,9 +301,9 @@ impl Admits for Admitting {
                 return Err(refused(text.to_owned()));
             }
             // The first id is reserved for the founding node.
-            let mut known = self.0.known();
-            let first = known.wait_for(|layout| !layout.nodes.is_empty());
-            if !matches!(tokio::time::timeout(FIRST_WAIT, first).await, Ok(Ok(_))) {
+            let mut watch = self.0.catalog().watch();
+            let first = watch.wait_for(|layout| !layout.nodes.is_empty());
+            if tokio::time::timeout(FIRST_WAIT, first).await.is_err() {
                 return Err(refused("the catalog is not available yet; nothing was changed".to_owned()));
             }
             let mut replaces = 0;
@@ -325,9 +325,14 @@ impl Admits for Admitting {
                 join: asks.join.to_vec().into(),
                 ..RegisterNode::default()
             };
-            match self.0.change_layout(audited(asks.credential.actor(), Command::RegisterNode(node))).await {
+            match self
+                .0
+                .catalog()
+                .propose(audited(asks.credential.actor(), Command::RegisterNode(node)))
+                .await
+            {
                 Ok(Reply::Node(node)) => {
-                    self.0.catalog_moved();
+                    self.0.catalog().announce_change();
                     Ok(node.id)
                 }
                 Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !asks.rejoin => {
@@ -376,7 +381,8 @@ mod tests {
         let again = first.node.register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
         again.expect("the catalog answers").expect("it may say again who it is");
 
-        let audit_events = first.node.audit_events(0, 100).await.expect("the catalog answers").audit_events;
+        let audit_events =
+            first.node.catalog().audit_events(0, 100).await.expect("the catalog answers").audit_events;
         let told: Vec<_> = audit_events
             .iter()
             .map(|audit_event| (&*audit_event.by, &*audit_event.verb, &*audit_event.on))

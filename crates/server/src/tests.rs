@@ -583,7 +583,7 @@ async fn filtered_purge_that_hits_a_corrupt_partition_audits_its_failure() {
         proto::purge_instances_request::Request::PurgeInstanceFilter(proto::PurgeInstanceFilter::default());
     let all = proto::PurgeInstancesRequest { request: Some(all), ..Default::default() };
     Bench::connect(&server).await.client.purge_instances(all).await.expect_err("a partition has no rows");
-    let page = server.node().audit_events(0, 100).await.expect("the catalog answers");
+    let page = server.node().catalog().audit_events(0, 100).await.expect("the catalog answers");
     let verbs: Vec<&str> = page.audit_events.iter().map(|audit_event| audit_event.verb.as_str()).collect();
     assert!(verbs.ends_with(&["purge", "purge-broke-off"]), "{verbs:?}");
     server.stop().await.expect("it stops");

@@ -77,7 +77,7 @@ async fn change(
     let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {
         Some(view) if view.deleted.is_some() => return Err(HubError::Deleted(view.name.clone()).into()),
         Some(view) => setting_of(view),
-        None => app.node()?.backups().await?.default,
+        None => app.node()?.catalog().backups().await?.default,
     };
     let mut command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
     check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
@@ -147,7 +147,11 @@ pub(crate) async fn plan_specification(
         }
     }
     if let Some(spec) = &wanted.backup {
-        steps.extend(step("", spec, Some(&app.node()?.backups().await?.default.unwrap_or_default()))?);
+        steps.extend(step(
+            "",
+            spec,
+            Some(&app.node()?.catalog().backups().await?.default.unwrap_or_default()),
+        )?);
     }
     Ok(steps)
 }

@@ -43,8 +43,8 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn status(State(app): State<App>) -> Result<JsonBody<BackupStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (service, views) = (app.backup()?, app.node()?.hubs().await?);
-    let default = app.node()?.backups().await?.default.as_ref().and_then(config::location);
+    let (service, views) = (app.backup()?, app.node()?.catalog().hubs().await?);
+    let default = app.node()?.catalog().backups().await?.default.as_ref().and_then(config::location);
     let reports =
         Vec::from_iter(views.iter().filter(|it| it.deleted.is_none()).map(|it| service.report_status(it)));
     Ok(JsonBody(BackupStatus { schema: SCHEMA, default, hubs: join_all(reports).await }))

@@ -160,7 +160,7 @@ async fn start(
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<RestoreList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let jobs = app.node()?.backups().await?.restores;
+    let jobs = app.node()?.catalog().backups().await?.restores;
     Ok(JsonBody(RestoreList { schema: SCHEMA, restores: jobs.iter().map(report::restore).collect() }))
 }
 
@@ -190,7 +190,7 @@ async fn cancel(State(app): State<App>, NumberPath(id): NumberPath) -> Result<Js
 }
 
 async fn find(app: &App, id: u64) -> Result<Restore, Problem> {
-    let jobs = app.node()?.backups().await?.restores;
+    let jobs = app.node()?.catalog().backups().await?.restores;
     let found = jobs.iter().find(|job| u64::from(job.id) == id).map(report::restore);
     found.ok_or_else(|| Problem::new(&codes::RESTORE_NOT_FOUND, format!("there is no restore {id}")))
 }

@@ -130,6 +130,7 @@ async fn limit(
         capacity: limit.replicas,
         reserve: limit.effective_reserve(),
     });
-    let changed = convert::changed(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    let changed =
+        convert::changed(app.node()?.catalog().propose(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&changed, &layout, &loads(&layout.placements))))
 }

@@ -162,7 +162,7 @@ async fn withdraw(
 }
 
 async fn change(app: &App, command: Command) -> Result<StatusCode, Problem> {
-    let Reply::Refused(refusal) = app.node()?.change_layout(command).await? else {
+    let Reply::Refused(refusal) = app.node()?.catalog().propose(command).await? else {
         return Ok(StatusCode::NO_CONTENT);
     };
     if refusal == Refusal::NotFound {

@@ -169,7 +169,7 @@ pub(super) async fn set(
     version: Option<u64>,
 ) -> Result<Reply, Problem> {
     let command = Command::SetNodeState(SetNodeState { node: node.0, state: state.into(), version });
-    Ok(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)
+    Ok(app.node()?.catalog().propose(audited(app.caller()?.name(), command)).await?)
 }
 
 /// Permanently removes a node.
@@ -194,7 +194,8 @@ async fn remove(
         app.note(AdminOp::ForceRemoveNode, &found.name, format!("node {}", found.id)).await?;
     }
     let command = Command::RemoveNode(RemoveNode { node: found.id.0 });
-    let removed = convert::changed(app.node()?.change_layout(audited(app.caller()?.name(), command)).await?)?;
+    let removed =
+        convert::changed(app.node()?.catalog().propose(audited(app.caller()?.name(), command)).await?)?;
     Ok(JsonBody(convert::node(&removed, &layout, &loads(&layout.placements))))
 }
 

@@ -209,7 +209,8 @@ async fn unlock(
     let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
         return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false }));
     };
-    node.record_audit_event(app.caller()?.name(), audit_event(AdminOp::UnlockEntity, &path.hub, &entity))
+    node.catalog()
+        .record_audit_event(app.caller()?.name(), audit_event(AdminOp::UnlockEntity, &path.hub, &entity))
         .await?;
     let release = ReleaseLock { entity, request: repeat.request, section: lock.section };
     done(&app, path, Command::ReleaseLock(release)).await

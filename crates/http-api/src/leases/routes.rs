@@ -71,7 +71,7 @@ async fn changes(
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let read = Box::pin(async {
         let status = app.api.sight_of_lease(hub.clone()).await?;
-        Ok(app.node()?.lease_and_changes(HubId(status.lease.hub)).await?)
+        Ok(app.node()?.catalog().lease_and_changes(HubId(status.lease.hub)).await?)
     });
     let ((_, changes), as_of) = read_mode.read_catalog(&app, read).await?;
     let changes = changes.iter().map(lease_views::receipt).collect();
@@ -187,7 +187,7 @@ pub(super) async fn set_policy(
             }
             told => return told,
         };
-        let (now, _) = app.node()?.lease_and_changes(HubId(read.hub)).await?;
+        let (now, _) = app.node()?.catalog().lease_and_changes(HubId(read.hub)).await?;
         if now.version == read.version || now.policy != read.policy {
             return Err(refused);
         }

@@ -62,7 +62,7 @@ impl NodeApi {
     /// Reads health reports, with a short timeout.
     pub(crate) fn reports(&self) -> Answer<'_, Vec<Report>> {
         Box::pin(async {
-            soon(self.node()?.reports()).await.ok_or_else(|| unavailable(Unavailable::NotLeading))
+            soon(self.node()?.catalog().reports()).await.ok_or_else(|| unavailable(Unavailable::NotLeading))
         })
     }
 

@@ -25,7 +25,7 @@ impl NodeApi {
     pub(crate) fn hubs(&self) -> Answer<'_, Vec<api::Hub>> {
         Box::pin(async {
             let node = self.node()?;
-            let (leases, views) = tokio::try_join!(biased; node.leases(), node.hubs())?;
+            let (leases, views) = tokio::try_join!(biased; node.catalog().leases(), node.catalog().hubs())?;
             Ok(futures_util::future::join_all(views.iter().map(|view| self.with_counts(view, &leases))).await)
         })
     }
@@ -34,9 +34,10 @@ impl NodeApi {
     pub fn cached_hub(&self, name: String) -> Answer<'_, Option<api::Hub>> {
         Box::pin(async move {
             let node = self.node()?;
-            let known = Arc::clone(&node.known().borrow());
+            let known = node.catalog().cached();
             // A single node can always read its catalog.
-            let hubs = if node.is_one_of_several() { known.hubs.clone() } else { node.hubs().await? };
+            let hubs =
+                if node.is_one_of_several() { known.hubs.clone() } else { node.catalog().hubs().await? };
             let Some(view) = hubs.into_iter().find(|hub| hub.name == name) else { return Ok(None) };
             Ok(Some(self.with_counts(&view, &[]).await))
         })
@@ -81,9 +82,9 @@ impl NodeApi {
     /// A hub that has just been changed.
     async fn shown(&self, name: &str) -> Result<api::Hub, Problem> {
         let node = self.node()?;
-        let view = node.hubs().await?.into_iter().find(|hub| hub.name == name);
+        let view = node.catalog().hubs().await?.into_iter().find(|hub| hub.name == name);
         let view = view.ok_or_else(|| from_hub(&HubError::NotFound(name.to_owned())))?;
-        Ok(self.with_counts(&view, &node.leases().await?).await)
+        Ok(self.with_counts(&view, &node.catalog().leases().await?).await)
     }
 
     /// Omits the counts of an unavailable hub, so that one hub cannot fail a list.

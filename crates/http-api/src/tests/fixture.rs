@@ -142,7 +142,7 @@ impl Api {
 
     /// Applies a command that the catalog must accept.
     pub(crate) async fn commit(&self, command: catalog::Command) {
-        let reply = self.node.change_layout(command).await.unwrap();
+        let reply = self.node.catalog().propose(command).await.unwrap();
         assert!(!matches!(reply, catalog::Reply::Refused(_)), "{reply:?}");
     }
 
@@ -189,7 +189,7 @@ impl Api {
 
     /// The audit log, as text.
     pub(crate) async fn audit_log(&self) -> String {
-        format!("{:?}", self.node.audit_events(0, 100).await.unwrap())
+        format!("{:?}", self.node.catalog().audit_events(0, 100).await.unwrap())
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn create(
 
 /// Requests two-person approval for the removal, if it is needed and missing, while the hub still works.
 async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
-    let cluster_settings = node.cluster_settings().await?;
+    let cluster_settings = node.catalog().cluster_settings().await?;
     if !cluster_settings.needs_approval || cluster_settings.lock() == Lock::Locked {
         return Ok(());
     }
@@ -73,7 +73,7 @@ async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(),
             && !it.approved_by.is_empty()
             && Timestamp::from(it.expires) > now
     };
-    if node.approvals().await?.iter().any(is_given) {
+    if node.catalog().approvals().await?.iter().any(is_given) {
         return Ok(());
     }
     // The rejected attempt files the approval request. It would consume an existing approval.

@@ -257,7 +257,7 @@ pub(super) async fn purge(
 /// and must work while the catalog is unavailable.
 async fn note(call: &Call, operation: AdminOp, detail: String) -> Result<(), Status> {
     let audit_event = audit_event(operation, call.hub_name(), &detail);
-    let noted = call.shared.node.record_audit_event(call.principal.name(), audit_event).await;
+    let noted = call.shared.node.catalog().record_audit_event(call.principal.name(), audit_event).await;
     noted.map_err(|error| status::hub(&error))
 }
 

@@ -103,15 +103,3 @@ impl CatalogWatch {
         layout
     }
 }
-
-impl crate::Node {
-    /// The last layout read from the catalog.
-    pub fn known(&self) -> watch::Receiver<Arc<Layout>> {
-        self.catalog.published.layout.subscribe()
-    }
-
-    /// Changes whenever the catalog does.
-    pub fn catalog_commands(&self) -> watch::Receiver<Option<(u64, u64)>> {
-        self.catalog.published.position.subscribe()
-    }
-}

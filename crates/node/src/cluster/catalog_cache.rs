@@ -238,7 +238,7 @@ impl Node {
 
     /// Waits until the node falls back to its cached layout, then returns the cached credentials.
     pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
-        drop(self.known().wait_for(|layout| layout.is_kept).await.ok()?);
+        self.catalog.watch().wait_for(|layout| layout.is_kept).await;
         let kept =
             tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
         Some(kept.ok()??.credentials()?.1)

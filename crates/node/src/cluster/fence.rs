@@ -48,12 +48,12 @@ impl Node {
         lost: &BTreeSet<NodeId>,
         attested: &BTreeSet<NodeId>,
     ) -> Result<(), FenceError> {
-        let seeds = match self.change_layout(lineages.into()).await.map_err(FenceError::Catalog)? {
+        let seeds = match self.catalog.propose(lineages.into()).await.map_err(FenceError::Catalog)? {
             Reply::Placement(seeds) => seeds,
             Reply::Refused(why) => return Err(FenceError::Refused(why)),
             _ => return Err(FenceError::Catalog(Unavailable::unexpected_reply())),
         };
-        self.catalog_moved();
+        self.catalog.announce_change();
         let (leasing, lost) = (&self.peer_handler.leasing, lost - attested);
         let grantors = seeds.grantors(&lost);
         loop {
@@ -76,9 +76,9 @@ impl Node {
 
     /// Reports each seed set that this node has stored to the catalog. Never returns.
     pub(super) async fn report_seed_sets(&self) {
-        let (leasing, mut known) = (&self.peer_handler.leasing, self.known());
+        let (leasing, mut watch) = (&self.peer_handler.leasing, self.catalog().watch());
         loop {
-            let layout = Arc::clone(&known.borrow_and_update());
+            let layout = watch.layout();
             let report = layout
                 .placement(CATALOG, PartitionId(0))
                 .filter(|_| !layout.is_kept && layout.cluster_settings.edition() >= FENCES_SINCE)
@@ -92,10 +92,9 @@ impl Node {
                     continue;
                 }
                 // The next layout shows whether to retry.
-                drop(self.change_layout(Command::NoteSeedSet(report)).await);
+                drop(self.catalog.propose(Command::NoteSeedSet(report)).await);
             }
-            // The sender is a field of this node.
-            let _open = known.changed().await;
+            watch.next_layout().await;
         }
     }
 }

@@ -30,7 +30,7 @@ impl Node {
             let is_of_room = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
             (source == SOURCE_OWN && is_of_room).then(|| (node, report.expires()))
         };
-        Ok(self.reports().await?.iter().filter_map(full).collect())
+        Ok(self.catalog.reports().await?.iter().filter_map(full).collect())
     }
 
     /// This node's current conditions, by error code.
@@ -52,7 +52,7 @@ impl Node {
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             looks.tick().await;
-            if self.keeps_reports()
+            if self.catalog.keeps_reports()
                 && let Err(why) = self.report().await
             {
                 tracing::debug!(%why, "cannot send the health report to the catalog");
@@ -70,7 +70,7 @@ impl Node {
                 remove_when_expired: true,
                 ..Report::default()
             };
-            self.change_layout(Command::ReportHealth(report)).await?;
+            self.catalog.propose(Command::ReportHealth(report)).await?;
         }
         Ok(())
     }
@@ -85,8 +85,8 @@ mod tests {
     async fn full_disk_is_reported_to_replica_placement() {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
-        let (mut known, mut last) = (member.node.known(), None);
-        let raised = known.wait_for(|_| member.node.catalog.keeps_reports());
+        let (mut watch, mut last) = (member.node.catalog().watch(), None);
+        let raised = watch.wait_for(|_| member.node.catalog.keeps_reports());
         drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
         assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
         member.node.metrics().log.disk_full.set(1);

@@ -122,7 +122,7 @@ impl Node {
         let (started, me) = (self.platform.clock.monotonic(), self.gateway().me());
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let (layout, peers) = (self.last_accepted_layout(), self.peer_handler.connected());
+            let (layout, peers) = (self.catalog.last_accepted_layout(), self.peer_handler.connected());
             let judged = self.judge_leaderless(&layout).await;
             let now = (self.platform.clock.monotonic(), self.now());
             let before = self.outages.borrow().clone();

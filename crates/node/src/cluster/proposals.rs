@@ -14,7 +14,7 @@ use crate::Node;
 impl Node {
     pub(super) async fn propose_moves(&self, moves: &[Move]) {
         for step in moves {
-            match self.change_layout(Command::PlaceReplicas(move_command(step))).await {
+            match self.catalog.propose(Command::PlaceReplicas(move_command(step))).await {
                 Ok(Reply::Placement(_)) => tracing::info!(
                     hub = step.hub.0,
                     partition = step.partition.0,
@@ -29,7 +29,7 @@ impl Node {
     }
 
     pub(super) async fn evict(&self, key: GroupKey, placement: PlaceReplicas) -> Option<Event> {
-        let reply = self.change_layout(Command::PlaceReplicas(placement)).await;
+        let reply = self.catalog.propose(Command::PlaceReplicas(placement)).await;
         matches!(reply, Ok(Reply::Placement(_))).then_some(Event::Repair(RepairEvent::Evicted(key)))
     }
 
@@ -52,7 +52,7 @@ impl Node {
         // A raise to an older version means that some nodes lack the command.
         raise.to < UPGRADES_SINCE
             || matches!(
-                self.change_layout(Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked })).await,
+                self.catalog.propose(Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked })).await,
                 Ok(Reply::Noted)
             )
     }
@@ -60,16 +60,16 @@ impl Node {
     pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
         // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
         // because the raise cannot be undone.
-        let is_new = self.cluster_settings().await.is_ok_and(|settings| settings.edition() == 1);
+        let is_new = self.catalog.cluster_settings().await.is_ok_and(|settings| settings.edition() == 1);
         if !is_new && !Box::pin(self.raise_unless_held(raise.clone())).await {
             return;
         }
         // Also after a conditional raise, which a node skips if it was downgraded at that very moment.
         let edition = raise.to;
-        if matches!(self.change_layout(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
+        if matches!(self.catalog.propose(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
             tracing::info!(edition, "raised the cluster version: all nodes support it");
             self.gateway().agreed().hear(edition);
-            self.catalog_moved();
+            self.catalog.announce_change();
         }
     }
 }

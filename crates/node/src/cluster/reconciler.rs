@@ -75,7 +75,7 @@ impl<'a> Driver<'a> {
     /// Reads the catalog once and acts on it.
     pub(super) async fn round(&mut self) -> Result<(), HubError> {
         self.hubs_guard = Some(self.node.looking_at_hubs.read().await);
-        let result = self.drive(Event::Start(self.node.last_accepted_layout())).await;
+        let result = self.drive(Event::Start(self.node.catalog().last_accepted_layout())).await;
         self.hubs_guard = None;
         result
     }
@@ -97,7 +97,7 @@ impl<'a> Driver<'a> {
                 events.push(Event::CatalogRead(Arc::new(node.layout_after(&mut self.last_read).await?)))
             }
             Action::ReadAuditEvent(number) => {
-                events.push(Event::AuditRead(node.audit_events(number - 1, 1).await?))
+                events.push(Event::AuditRead(node.catalog().audit_events(number - 1, 1).await?))
             }
             Action::ReportRollback(leader) => node.report_rollback(leader),
             Action::CloseContestedHub(hub) => node.close_contested(&hub).await,
@@ -117,7 +117,7 @@ impl<'a> Driver<'a> {
             Action::ReportRefusal(why) => {
                 tracing::error!(code = codes::NODE_REFUSED.id, %why, "the catalog rejected this node's registration");
             }
-            Action::AnnounceChange => node.catalog_moved(),
+            Action::AnnounceChange => node.catalog().announce_change(),
             Action::DropHub(hub) => node.drop_hub(hub).await,
             Action::SyncHub { hub, is_required } => match node.sync_hub(&hub).await {
                 Err(why) if !is_required => tracing::debug!(hub = hub.name, %why, "cannot open task hub"),
@@ -165,7 +165,7 @@ impl Node {
         &self,
         node: RegisterNode,
     ) -> Result<Result<catalog::NodeView, catalog::Refusal>, Unavailable> {
-        match self.change_layout(catalog::Command::RegisterNode(node)).await? {
+        match self.catalog.propose(catalog::Command::RegisterNode(node)).await? {
             catalog::Reply::Node(node) => Ok(Ok(node)),
             catalog::Reply::Refused(why) => Ok(Err(why)),
             _ => Err(Unavailable::unexpected_reply()),

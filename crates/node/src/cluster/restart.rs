@@ -136,7 +136,7 @@ impl Node {
     /// `None` after a dry run.
     async fn close_for_restart(&self, group: Group, dry_run: bool) -> Result<Option<ClosedReplica>, String> {
         let layout = if self.is_one_of_several() {
-            self.last_accepted_layout()
+            self.catalog.last_accepted_layout()
         } else {
             Arc::new(self.layout().await.map_err(|why| why.to_string())?)
         };

@@ -34,10 +34,10 @@ fn this_version() -> String {
 impl Node {
     /// Who holds the cluster version, if anyone does, and the last audit event that was checked.
     pub(super) async fn upgrade_holder(&self) -> Result<(Option<String>, u64), Unavailable> {
-        let rolling = self.upgrades().await?.into_iter().find(Upgrade::holds_version).map(|it| it.id);
+        let rolling = self.catalog.upgrades().await?.into_iter().find(Upgrade::holds_version).map(|it| it.id);
         let mut cursor = self.hold_cursor.lock().await;
         loop {
-            let page = self.audit_events(cursor.after, PAGE).await?;
+            let page = self.catalog.audit_events(cursor.after, PAGE).await?;
             let is_last = page.audit_events.last().is_none_or(|event| event.number >= page.last.number);
             for event in page.audit_events {
                 cursor.after = event.number;
@@ -81,18 +81,20 @@ impl Node {
 
     /// Holds the cluster version until [`Self::finalize_upgrade`].
     pub async fn hold_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.record_audit_event(by, audit_event(AdminOp::HoldUpgrade, "cluster", "")).await?;
+        self.catalog.record_audit_event(by, audit_event(AdminOp::HoldUpgrade, "cluster", "")).await?;
         Ok(self.upgrade_status().await?)
     }
 
     /// Lifts the hold. The version rises as soon as every node supports it.
     pub async fn finalize_upgrade(&self, by: &str) -> Result<UpgradeStatus, HubError> {
-        self.record_audit_event(by, audit_event(AdminOp::FinalizeUpgrade, &this_version(), "")).await?;
+        self.catalog
+            .record_audit_event(by, audit_event(AdminOp::FinalizeUpgrade, &this_version(), ""))
+            .await?;
         self.raise_edition(&self.layout().await?).await;
         let status = self.upgrade_status().await?;
         if status.version < EDITION && status.waiting_for.is_empty() {
-            let mut known = self.known();
-            let raised = known.wait_for(|layout| layout.cluster_settings.edition() >= EDITION);
+            let mut watch = self.catalog().watch();
+            let raised = watch.wait_for(|layout| layout.cluster_settings.edition() >= EDITION);
             if tokio::time::timeout(RAISE_WAIT, raised).await.is_ok() {
                 return Ok(self.upgrade_status().await?);
             }

@@ -53,7 +53,7 @@ async fn tell_once(
     if heard.is_none_or(|lease| news_of_lease(&lease, &[], after).is_none()) {
         return Ok(after);
     }
-    let (lease, changes) = node.lease_and_changes(hub.id()).await?;
+    let (lease, changes) = node.catalog().lease_and_changes(hub.id()).await?;
     let Some((upto, events)) = news_of_lease(&lease, &changes, after) else { return Ok(after) };
     let command = Command::TellOfLease(TellOfLease { after, upto, events });
     match hub.ask_partition(TOLD_IN, command).await? {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
-use runtime::tasks::Supervisor;
 use runtime::retry::RetryPolicy;
+use runtime::tasks::Supervisor;
 use tokio::time::{sleep, timeout};
 
 use self::client::{Collector, ExportError};
@@ -101,8 +101,8 @@ impl Exporter<'_> {
     }
 
     fn resource(&self) -> Resource {
-        let (known, id) = (self.node.known(), self.node.gateway().me());
-        let name = known.borrow().node(id).map_or_else(|| format!("node-{id}"), |it| it.name.clone());
+        let (layout, id) = (self.node.catalog().cached(), self.node.gateway().me());
+        let name = layout.node(id).map_or_else(|| format!("node-{id}"), |it| it.name.clone());
         encode::resource(self.node.config(), &name)
     }
 

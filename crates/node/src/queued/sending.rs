@@ -81,7 +81,7 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
 
 /// A hub that is not open may be undeleted later, or be new to this node. Only the catalog knows if it was removed.
 async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
-    let known = tokio::time::timeout(EVERY, node.unless_older(node.hubs())).await;
+    let known = tokio::time::timeout(EVERY, node.catalog().unless_older(node.catalog().hubs())).await;
     if known.is_ok_and(|known| known.is_ok_and(|known| known.iter().all(|hub| hub.id.0 != place.0))) {
         node.queued().change(|store| store.refuse_all(place, "its task hub was removed"))?;
     }

@@ -77,7 +77,7 @@ impl Purger {
         if retention.slip(hub, |_| false).is_none() {
             return Ok(false);
         }
-        let hubs = self.node.hubs().await?;
+        let hubs = self.node.catalog().hubs().await?;
         let Some(named) = retention.slip(hub, |name| hubs.iter().any(|it| it.name == name)) else {
             return Ok(false);
         };

@@ -155,9 +155,9 @@ impl Member {
 
     pub async fn with_another_at(&self, net: &Net, (number, site): (u8, &str)) -> Member {
         let id = NodeId(number.into());
-        let mut known = self.node.known();
+        let mut watch = self.node.catalog().watch();
         // The founding node must get the first id.
-        known.wait_for(|layout| !layout.nodes.is_empty()).await.expect("the node is there");
+        watch.wait_for(|layout| !layout.nodes.is_empty()).await;
         let join = RegisterNode { join: vec![number; 16].into(), ..about(id) };
         let given = self.node.register(join).await.expect("the catalog answers").expect("it may join");
         assert_eq!(given.id, id);
@@ -190,17 +190,16 @@ impl Member {
                 loop {
                     let members = self.node.members(hub, partition).await.unwrap_or_default();
                     let placed =
-                        self.node.known().borrow().placement(hub, partition).map(|it| it.replicas.len());
+                        self.node.catalog().cached().placement(hub, partition).map(|it| it.replicas.len());
                     if members == Membership::of_voters(members.voters.clone())
                         && placed == Some(count)
                         && members.voters.len() == count
                     {
                         break;
                     }
-                    let mut known = self.node.known();
-                    known.borrow_and_update();
+                    let mut watch = self.node.catalog().watch();
                     // Membership also changes without a catalog change.
-                    drop(tokio::time::timeout(Duration::from_millis(50), known.changed()).await);
+                    drop(tokio::time::timeout(Duration::from_millis(50), watch.next_layout()).await);
                 }
             }
         };

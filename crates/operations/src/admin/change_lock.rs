@@ -16,11 +16,13 @@ pub fn check_lock<'a>(
     by: Option<&'a str>,
 ) -> BoxFuture<'a, Result<(), HubError>> {
     Box::pin(async move {
-        let (rules, settings) = (operation.rules(), node.cluster_settings().await?);
+        let (rules, settings) = (operation.rules(), node.catalog().cluster_settings().await?);
         if rules.lock == Guard::Never || settings.lock() != Lock::Locked {
             return Ok(());
         }
-        if rules.scratch == Scratch::Exempt && node.drills(None).await?.is_scratch(on, &node.hubs().await?) {
+        if rules.scratch == Scratch::Exempt
+            && node.catalog().drills(None).await?.is_scratch(on, &node.catalog().hubs().await?)
+        {
             return Ok(());
         }
         if let Some(by) = by.filter(|_| settings.edition() >= POLICY_SINCE) {
@@ -29,7 +31,7 @@ pub fn check_lock<'a>(
                 ..audit_event(operation, on, "the cluster is locked")
             };
             // The request is refused whether or not the catalog confirms the event.
-            drop(node.record_audit_event(by, event).await);
+            drop(node.catalog().record_audit_event(by, event).await);
         }
         Err(HubError::Barred(Refusal::Locked))
     })

@@ -78,7 +78,7 @@ async fn move_from(
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
         let prospect = node.prospect(&node.known_hub(hub).await?, &status.layout, party).await;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
-        let (_, changes) = node.lease_and_changes(HubId(status.lease.hub)).await?;
+        let (_, changes) = node.catalog().lease_and_changes(HubId(status.lease.hub)).await?;
         Some(lease_views::prospect(&prospect, &changes))
     } else {
         None
@@ -105,7 +105,9 @@ async fn move_from(
     // Audit every forced move: without the partition checks, there may be unknown blockers.
     if new.mode == MoveMode::Forced {
         let detail = format!("{} to {}", describe_owner(status.lease.party()), describe_owner(party));
-        node.record_audit_event(caller.name(), audit_event(AdminOp::ForceLease, hub, &detail)).await?;
+        node.catalog()
+            .record_audit_event(caller.name(), audit_event(AdminOp::ForceLease, hub, &detail))
+            .await?;
     }
     let command = MoveLease {
         hub: status.lease.hub,
@@ -172,7 +174,7 @@ async fn execute(
 
 async fn until_ended(node: &Node, hub: HubId, operation: &str) -> Result<(Lease, LeaseChange), LeaseError> {
     loop {
-        let (lease, changes) = node.lease_and_changes(hub).await.map_err(|error| {
+        let (lease, changes) = node.catalog().lease_and_changes(hub).await.map_err(|error| {
             let detail =
                 format!("the move began before this error: {}", Unavailable::cause_in(&error.to_string()));
             LeaseError::Coded(&codes::OUTCOME_UNKNOWN, detail)

@@ -44,7 +44,7 @@ struct Coordinator {
 impl Job for Coordinator {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let settings = self.service.node.cluster_settings().await?;
+            let settings = self.service.node.catalog().cluster_settings().await?;
             let audit_number = settings.audit_head.map_or(0, |last| last.number);
             if audit_number == self.published.audit_number {
                 return Ok(Next::Idle);
@@ -66,7 +66,7 @@ impl BackupService {
         published: &mut Published,
         audit_number: u64,
     ) -> Result<(), OperationError> {
-        let (mut hubs, leases) = (self.node.hubs().await?, self.node.leases().await?);
+        let (mut hubs, leases) = (self.node.catalog().hubs().await?, self.node.catalog().leases().await?);
         let version = |hub: &HubView| (hub.backup.generation, definition(hub, &leases));
         hubs.retain(|hub| {
             hub.deleted.is_none()

@@ -38,7 +38,7 @@ impl BackupService {
         Box::pin(async move {
             require_edition(&self.node).await?;
             let (_, hub) = self.node.current_hub(name).await?;
-            self.node.record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
+            self.node.catalog().record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
             Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
         })
     }
@@ -48,8 +48,8 @@ impl BackupService {
         Box::pin(async move {
             require_edition(&self.node).await?;
             // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
-            let jobs = self.node.backups().await?.restores;
-            let recoveries = self.node.recoveries().await?;
+            let jobs = self.node.catalog().backups().await?.restores;
+            let recoveries = self.node.catalog().recoveries().await?;
             let (view, hub) = self.node.current_hub(name).await?;
             let reasons: BTreeSet<String> =
                 hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
@@ -100,7 +100,7 @@ impl BackupService {
             let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
             let detail =
                 format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
-            self.node.record_audit_event(by, audit_event(AdminOp::ThawHub, name, &detail)).await?;
+            self.node.catalog().record_audit_event(by, audit_event(AdminOp::ThawHub, name, &detail)).await?;
             if let Some(origin) = &plan.supersedes {
                 let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
                 let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;

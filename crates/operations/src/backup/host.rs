@@ -32,11 +32,11 @@ impl Host for JobHost {
     }
 
     async fn hubs(&self) -> Result<Vec<HubView>, Unavailable> {
-        self.node.hubs().await
+        self.node.catalog().hubs().await
     }
 
     async fn change_catalog(&self, command: Command) -> Result<Reply, Unavailable> {
-        self.node.change_layout(command).await
+        self.node.catalog().propose(command).await
     }
 
     fn bucket(&self, url: &str) -> Result<Bucket, OperationError> {

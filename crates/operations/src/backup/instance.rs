@@ -123,11 +123,13 @@ impl InstanceRequest {
                 // The time as requested: a relative one resolves differently when the approved request is repeated.
                 let requested = self.options.source.at.as_deref().unwrap_or("its last purge");
                 let detail = format!("{id:?} to {requested} from archive {archive}");
-                node.record_audit_event(&self.by, audit_event(AdminOp::ReplaceEntity, hub.name(), &detail))
+                node.catalog()
+                    .record_audit_event(&self.by, audit_event(AdminOp::ReplaceEntity, hub.name(), &detail))
                     .await?;
             }
             let detail = format!("{id:?} to {at} from archive {archive}, replace: {}", command.replace);
-            node.record_audit_event(&self.by, audit_event(AdminOp::RestoreInstance, hub.name(), &detail))
+            node.catalog()
+                .record_audit_event(&self.by, audit_event(AdminOp::RestoreInstance, hub.name(), &detail))
                 .await?;
             for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
                 self.copy_value(hub, table, reference).await?;

@@ -85,7 +85,7 @@ pub fn set_backup<'a>(
     Box::pin(async move {
         let hub = command.hub.clone();
         let command = Command::SetBackup(SetBackup { nonce: stores.nonce(), ..command });
-        stores.node.change_catalog(&hub, audited(by, command)).await?;
+        stores.node.catalog().change_hub(&hub, audited(by, command)).await?;
         if !hub.is_empty()
             && let Err(why) = stores.publish_hub(&hub).await
         {

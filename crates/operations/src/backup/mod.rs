@@ -93,7 +93,7 @@ impl BackupService {
         by: &str,
         command: catalog::Command,
     ) -> Result<catalog::Reply, OperationError> {
-        Ok(self.node.change_catalog(hub, node::access::audited(by, command)).await?)
+        Ok(self.node.catalog().change_hub(hub, node::access::audited(by, command)).await?)
     }
 
     /// The object stores that it uses.
@@ -115,7 +115,7 @@ impl BackupService {
 /// Refuses while a node may run a release that would skip maintenance commands.
 pub fn require_edition(node: &Node) -> BoxFuture<'_, Result<(), OperationError>> {
     Box::pin(async move {
-        if node.has_edition(BACKUP_SINCE).await? {
+        if node.catalog().has_edition(BACKUP_SINCE).await? {
             Ok(())
         } else {
             Err(HubError::Barred(Refusal::NodesOlder).into())

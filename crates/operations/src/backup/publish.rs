@@ -49,7 +49,7 @@ impl ObjectStores {
     }
 
     pub(super) async fn hubs_backed_up_to(&self, url: &str) -> Result<Vec<HubView>, OperationError> {
-        let mut hubs = self.node.hubs().await?;
+        let mut hubs = self.node.catalog().hubs().await?;
         hubs.retain(|hub| hub.deleted.is_none() && hub.backup.url == url);
         Ok(hubs)
     }
@@ -77,14 +77,14 @@ impl ObjectStores {
     }
 
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
-        let placements = self.node.placements(view.id).await?;
+        let placements = self.node.catalog().placements(view.id).await?;
         let recovered_lineage =
             placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
         let descriptor = Descriptor {
             archive: view.backup.archive.clone(),
-            cluster: self.node.backups().await?.cluster,
+            cluster: self.node.catalog().backups().await?.cluster,
             lineage: view.lineage().0,
-            hub: definition(view, &self.node.leases().await?),
+            hub: definition(view, &self.node.catalog().leases().await?),
             started: self.node.now().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
@@ -95,10 +95,11 @@ impl ObjectStores {
     /// Uploads a catalog snapshot to every location that a hub is backed up to, or to `only` that one.
     pub(super) async fn publish_catalog(&self, only: Option<&str>) -> Result<(), OperationError> {
         // Read first: the snapshot contains at least every change up to this event.
-        let audit = self.node.audit_events(0, 1).await?.last;
-        let (backups, settings) = (self.node.backups().await?, self.node.cluster_settings().await?);
+        let audit = self.node.catalog().audit_events(0, 1).await?.last;
+        let (backups, settings) =
+            (self.node.catalog().backups().await?, self.node.catalog().cluster_settings().await?);
         let mut hubs = Vec::new();
-        for view in self.node.hubs().await?.into_iter().filter(|hub| hub.deleted.is_none()) {
+        for view in self.node.catalog().hubs().await?.into_iter().filter(|hub| hub.deleted.is_none()) {
             let is_waiting = view.origin.is_some()
                 && awaits_takeover(&view, &self.node.current_hub(&view.name).await?.1).await?;
             let url = if is_waiting { String::new() } else { view.backup.url };
@@ -111,8 +112,15 @@ impl ObjectStores {
             audit_number: audit.number,
             audit_hash: audit.hash,
             hubs,
-            credentials: self.node.credentials().await?.into_iter().map(credential).collect(),
-            services: self.node.services().await?.iter().filter_map(ChangeService::import).collect(),
+            credentials: self.node.catalog().credentials().await?.into_iter().map(credential).collect(),
+            services: self
+                .node
+                .catalog()
+                .services()
+                .await?
+                .iter()
+                .filter_map(ChangeService::import)
+                .collect(),
             default_backup: backups.default,
             settings: SetClusterSettings { lock: lock.into(), needs_approval: settings.needs_approval },
         };

@@ -74,7 +74,7 @@ pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
 
 impl BackupService {
     async fn hub_named(&self, name: &str) -> Result<Option<HubView>, OperationError> {
-        Ok(self.node.hubs().await?.into_iter().find(|hub| hub.name == name))
+        Ok(self.node.catalog().hubs().await?.into_iter().find(|hub| hub.name == name))
     }
 
     /// The location, and the archives there that hold the hub's history, newest first.
@@ -85,7 +85,7 @@ impl BackupService {
         selector: &Selector,
     ) -> Result<(String, Vec<(Archive, Descriptor)>), OperationError> {
         let (name, view, backups) =
-            (&selector.hub, self.hub_named(&selector.hub).await?, self.node.backups().await?);
+            (&selector.hub, self.hub_named(&selector.hub).await?, self.node.catalog().backups().await?);
         let own = view.as_ref().map(|view| &view.backup).filter(|config| config.is_enabled());
         let url = selector.from.clone().or(own.map(|it| it.url.clone())).or(backups.default.map(|it| it.url));
         let url =

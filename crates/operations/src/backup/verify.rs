@@ -122,6 +122,7 @@ impl BackupService {
         // A restore pins the archive only while it stages, not while it waits for its founder.
         let is_read = self
             .node
+            .catalog()
             .backups()
             .await?
             .restores
@@ -171,7 +172,7 @@ impl Job for Verifier {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let Self { service, verifications, feeds, failures, pruned } = self;
-            let mut hubs = service.node.hubs().await?;
+            let mut hubs = service.node.catalog().hubs().await?;
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
             failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
             feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));

@@ -76,7 +76,7 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
             Box::pin(stop(node, fault.id, CALLER)).await?;
         }
     }
-    let backups = node.backups().await?;
+    let backups = node.catalog().backups().await?;
     // It would create the hub again.
     if backups.restores.iter().any(|it| it.is_running() && it.hub.name == drill.hub) {
         return Ok(());
@@ -85,10 +85,10 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
         if link.hub == drill.hub {
             let leave =
                 ChangeLink { hub: link.hub, reserved: link.reserved, step: Some(LinkStep::Leave(())) };
-            Box::pin(node.change_catalog(&drill.hub, audited(CALLER, Command::ChangeLink(leave)))).await?;
+            node.catalog().change_hub(&drill.hub, audited(CALLER, Command::ChangeLink(leave))).await?;
         }
     }
-    for hub in node.hubs().await? {
+    for hub in node.catalog().hubs().await? {
         if drill.owns(&hub) {
             Box::pin(node.delete_hub(&hub.name, CALLER)).await?;
             Box::pin(node.remove_hub(&hub.name, CALLER)).await?;
@@ -105,7 +105,7 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
 
 /// Whether a remaining hub, a link or the cluster default is backed up in the folder that has the drill's name.
 async fn is_folder_in_use(node: &Node, drill: &Drill) -> Result<bool, OperationError> {
-    let (hubs, backups) = (node.hubs().await?, node.backups().await?);
+    let (hubs, backups) = (node.catalog().hubs().await?, node.catalog().backups().await?);
     let others = backups.links.iter().map(|it| &it.url).chain(backups.default.iter().map(|it| &it.url));
     Ok(hubs.iter().map(|it| &it.backup.url).chain(others).any(|url| url.contains(&drill.hub)))
 }

@@ -68,8 +68,7 @@ async fn broadcast(node: &Node, stop: Option<u64>) -> BTreeMap<NodeId, Status> {
 
 /// Lists faults. Without the catalog, it lists those that reachable nodes enforce.
 pub async fn list(node: &Node) -> FaultList {
-    let (replies, recorded) =
-        tokio::join!(biased; broadcast(node, None), timeout(CATALOG_WAIT, Box::pin(node.drills(None))));
+    let (replies, recorded) = tokio::join!(biased; broadcast(node, None), timeout(CATALOG_WAIT, Box::pin(node.catalog().drills(None))));
     let recorded = recorded.ok().and_then(Result::ok);
     let enforced = replies.values().flat_map(|it| it.active.iter().cloned());
     let all = recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, node.now())).chain(enforced);
@@ -101,14 +100,14 @@ pub async fn start(
     let (node, seconds) = (stores.node(), validate(request).map_err(refused)?);
     backup::require_edition(node).await?;
     // Read first: the catalog refuses this fault if another starts after this read.
-    let records = node.drills(None).await?;
-    let (mut layout, leases) = (Box::pin(node.layout()).await?, node.leases().await?);
+    let records = node.catalog().drills(None).await?;
+    let (mut layout, leases) = (Box::pin(node.layout()).await?, node.catalog().leases().await?);
     if layout.nodes.is_empty() {
         layout.nodes = node.service_hosts();
     }
     let mut hosts = BTreeSet::new();
     if let Some(name) = &request.service {
-        let services = node.services().await?;
+        let services = node.catalog().services().await?;
         hosts.extend(
             services
                 .iter()
@@ -213,7 +212,7 @@ async fn check_quorums(
     if request.force || request.kind.breaks_quorum() || plan.impaired.is_empty() || layout.nodes.len() == 1 {
         return Ok(());
     }
-    if node.upgrades().await?.iter().any(|it| it.is_active()) {
+    if node.catalog().upgrades().await?.iter().any(|it| it.is_active()) {
         return Err(not_now("an upgrade is running, and may stop another node at any time".to_owned()));
     }
     let (mut sets, at) = (node.voter_sets(layout).await, node.now());
@@ -286,7 +285,7 @@ pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), OperationError> 
     };
     let read = async {
         loop {
-            if let Ok(records) = node.drills(None).await {
+            if let Ok(records) = node.catalog().drills(None).await {
                 return records;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -41,7 +41,7 @@ fn describe(drill: &Drill) -> api::Drill {
 
 /// Running and recent drills.
 pub async fn list(node: &Node) -> Result<DrillList, OperationError> {
-    let all = node.drills(None).await?;
+    let all = node.catalog().drills(None).await?;
     Ok(DrillList {
         schema: SCHEMA,
         drills: all.drills.iter().map(describe).collect(),
@@ -51,7 +51,7 @@ pub async fn list(node: &Node) -> Result<DrillList, OperationError> {
 
 /// One drill with its report.
 pub async fn show(node: &Node, id: u64) -> Result<api::Drill, OperationError> {
-    let all = node.drills(Some(id)).await?;
+    let all = node.catalog().drills(Some(id)).await?;
     let drill = all.drills.iter().find(|it| it.id == id).map(describe);
     let drill = drill
         .ok_or_else(|| OperationError::Coded(&codes::FAULT_NOT_FOUND, format!("there is no drill {id}")))?;
@@ -71,7 +71,7 @@ pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Dril
             "the store is emptied afterwards, so it must be a folder with the scratch hub's name",
         ));
     }
-    let all = node.drills(None).await?;
+    let all = node.catalog().drills(None).await?;
     if let Some(other) = all.drills.iter().find(|it| it.is_running()) {
         let Drill { id, kind, by, .. } = other;
         let why = format!("drill {id} ({kind}, by {by}) is running; wait, or run `outlast drill abort {id}`");
@@ -89,7 +89,7 @@ pub async fn begin(node: &Node, request: NewDrill, by: &str) -> Result<api::Dril
         ..Drill::default()
     };
     record(node, DrillStep::Begin(drill), by).await?;
-    let all = node.drills(None).await?;
+    let all = node.catalog().drills(None).await?;
     let begun = all.drills.iter().find(|it| it.hub == hub && it.is_running()).map(describe);
     begun.ok_or_else(|| refused("another drill has just started, or the scratch hub's name is taken"))
 }

@@ -24,7 +24,7 @@ pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, O
         ));
     }
     let definition = Some(Box::new(definition::merge(&definition::defaults(), &run)?));
-    let services = node.services().await?;
+    let services = node.catalog().services().await?;
     let revision = match services.iter().find(|it| it.name == name) {
         Some(old) if old.deleted.is_some() => old.revision,
         Some(_) => {
@@ -81,7 +81,7 @@ pub async fn undelete(node: &Node, name: &str, by: &str) -> Result<Service, Oper
 
 /// The steps that bring the services to a specification.
 pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, OperationError> {
-    let (mut services, mut steps) = (node.services().await?, Vec::new());
+    let (mut services, mut steps) = (node.catalog().services().await?, Vec::new());
     for (name, spec) in &wanted.services {
         let Some(command) = difference(name, services.iter().find(|it| it.name == *name), spec)? else {
             continue;
@@ -147,7 +147,12 @@ fn danger(command: &ChangeService) -> Option<&'static str> {
 }
 
 async fn read(node: &Node, name: &str) -> Result<Service, OperationError> {
-    node.services().await?.into_iter().find(|it| it.name == name).ok_or_else(|| error::not_found(name))
+    node.catalog()
+        .services()
+        .await?
+        .into_iter()
+        .find(|it| it.name == name)
+        .ok_or_else(|| error::not_found(name))
 }
 
 /// Explains what the catalog would only refuse.
@@ -175,14 +180,14 @@ async fn check_hub(
     let Some(hub) = command.definition.as_ref().map(|it| &it.hub) else { return Ok(()) };
     let is_expected =
         hub == HUB_DEFAULT || node.config().hubs.create_on_use || planned.hubs.contains_key(hub);
-    if is_expected || node.hubs().await?.iter().any(|it| it.name == *hub && it.deleted.is_none()) {
+    if is_expected || node.catalog().hubs().await?.iter().any(|it| it.name == *hub && it.deleted.is_none()) {
         return Ok(());
     }
     Err(AdminError::HubNotFound(format!("there is no task hub {hub:?}")).into())
 }
 
 async fn check_hosting_enabled(node: &Node) -> Result<(), OperationError> {
-    if !node.has_edition(SERVICES_SINCE).await? {
+    if !node.catalog().has_edition(SERVICES_SINCE).await? {
         return Err(refused(Refusal::NodesOlder));
     }
     if node.config().hosting.enabled
@@ -202,13 +207,13 @@ fn refused(refusal: Refusal) -> OperationError {
 
 async fn commit(node: &Node, command: ChangeService, by: &str) -> Result<(), OperationError> {
     let name = command.name.clone();
-    match Box::pin(node.change_layout(audited(by, Command::ChangeService(command)))).await? {
+    match node.catalog().propose(audited(by, Command::ChangeService(command))).await? {
         Reply::Refused(Refusal::PlanOutdated | Refusal::Invalid) => {
             Err(error::conflict(&name, "conflicts with a concurrent change; try again"))
         }
         Reply::Refused(refusal) => Err(refused(refusal)),
         _ => {
-            node.catalog_moved();
+            node.catalog().announce_change();
             Ok(())
         }
     }

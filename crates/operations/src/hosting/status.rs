@@ -25,7 +25,7 @@ use crate::admin::warnings::warning;
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 async fn read_soon(node: &Node) -> Option<Vec<Service>> {
-    let read = fail_fast::around(Duration::ZERO, node.services());
+    let read = fail_fast::around(Duration::ZERO, node.catalog().services());
     tokio::time::timeout(CATALOG_TIMEOUT, read).await.ok()?.ok()
 }
 
@@ -40,7 +40,7 @@ pub async fn find(node: &Node, name: &str) -> Result<Service, OperationError> {
     let cached = node.known_services.borrow().iter().find(|it| it.name == name).cloned();
     let services = match cached {
         Some(cached) => read_soon(node).await.unwrap_or_else(|| vec![cached]),
-        None => node.services().await?,
+        None => node.catalog().services().await?,
     };
     services.into_iter().find(|it| it.name == name).ok_or_else(|| error::not_found(name))
 }

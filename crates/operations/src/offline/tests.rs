@@ -31,7 +31,7 @@ async fn survivor() -> SimDisk {
     let net = Net::new();
     let members = three(&net).await;
     begin(&*members[0].hub().await, "order").await;
-    until(async || members[0].node.known().borrow().nodes.len() == 3).await;
+    until(async || members[0].node.catalog().cached().nodes.len() == 3).await;
     let disk = members[0].disk.clone();
     for member in members {
         member.end(&net).await;

@@ -54,7 +54,7 @@ impl Job for Policies {
                 return Ok(Next::Pause(POLL_EVERY));
             }
             // Not the cached layout: an operator may have just withdrawn the policy.
-            let (jobs, mut hubs) = (node.recoveries().await?, node.hubs().await?);
+            let (jobs, mut hubs) = (node.catalog().recoveries().await?, node.catalog().hubs().await?);
             hubs.retain(|hub| has_policy(hub) && hub.deleted.is_none());
             let steps: Vec<_> = hubs.iter().map(|hub| Box::pin(apply_policy(stores, hub, &jobs))).collect();
             for (hub, outcome) in hubs.iter().zip(join_all(steps).await) {
@@ -122,6 +122,8 @@ async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), Op
     match answer {
         Ok(decision) => record(node, job, DataLossDecision { is_automatic: true, ..decision }).await,
         Err(why) if why == job.blocked => Ok(()),
-        Err(why) => Ok(node.change_layout(job.update(RecoveryStep::Blocked(why)).into()).await.map(drop)?),
+        Err(why) => {
+            Ok(node.catalog().propose(job.update(RecoveryStep::Blocked(why)).into()).await.map(drop)?)
+        }
     }
 }

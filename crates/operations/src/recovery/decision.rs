@@ -39,7 +39,7 @@ pub fn decide<'a>(
 }
 
 async fn find(node: &Node, id: u64) -> Result<RecoveryJob, OperationError> {
-    let job = node.recoveries().await?.into_iter().find(|job| u64::from(job.id) == id);
+    let job = node.catalog().recoveries().await?.into_iter().find(|job| u64::from(job.id) == id);
     job.ok_or_else(|| OperationError::Coded(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))
 }
 
@@ -58,10 +58,10 @@ pub(super) async fn record(
     decision: DataLossDecision,
 ) -> Result<(), OperationError> {
     let command = audited(&decision.by.clone(), job.update(RecoveryStep::Decide(decision)).into());
-    match node.change_layout(command).await? {
+    match node.catalog().propose(command).await? {
         Reply::Refused(Refusal::PlanOutdated) => {}
         Reply::Refused(why) => return Err(HubError::Barred(why).into()),
-        _ => node.catalog_moved(),
+        _ => node.catalog().announce_change(),
     }
     Ok(())
 }

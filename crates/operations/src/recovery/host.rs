@@ -31,7 +31,7 @@ impl JobHost {
 
 impl RecoveryHost for JobHost {
     fn leads_catalog(&self) -> bool {
-        self.node.leads_catalog()
+        self.node.catalog().is_leader()
     }
 
     async fn seal(&self, group: Group, next: Lineage) -> Result<Option<Evidence>, String> {

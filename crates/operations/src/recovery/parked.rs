@@ -22,7 +22,7 @@ pub fn parked_messages<'a>(
 
 async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, OperationError> {
     let mut found = Vec::new();
-    if !node.has_edition(RECOVERY_SINCE).await? {
+    if !node.catalog().has_edition(RECOVERY_SINCE).await? {
         return Ok(found);
     }
     for from in 0..hub.partitions() {
@@ -64,15 +64,16 @@ pub fn resolve_parked<'a>(
             return Ok(chosen);
         }
         let (resend, mut resolved) = (request.action == ParkedAction::Resend, Vec::new());
-        node.record_audit_event(
-            by,
-            audit_event(
-                if resend { AdminOp::ResendParked } else { AdminOp::DropParked },
-                name,
-                &request.ids.join(","),
-            ),
-        )
-        .await?;
+        node.catalog()
+            .record_audit_event(
+                by,
+                audit_event(
+                    if resend { AdminOp::ResendParked } else { AdminOp::DropParked },
+                    name,
+                    &request.ids.join(","),
+                ),
+            )
+            .await?;
         for message in chosen {
             let id = ParkedId { to: message.to, sequence: message.sequence };
             let operation = Operation::ResolveParked(ResolveParked { id, resend });

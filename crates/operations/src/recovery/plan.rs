@@ -63,7 +63,7 @@ pub fn plan<'a>(
     Box::pin(async move {
         let node = stores.node();
         // Jobs first: if one founds its lineage in between, the layout shows it.
-        let (jobs, layout) = (node.recoveries().await?, node.layout().await?);
+        let (jobs, layout) = (node.catalog().recoveries().await?, node.layout().await?);
         let hub = layout
             .hubs
             .iter()
@@ -75,7 +75,7 @@ pub fn plan<'a>(
             )));
         }
         // A scratch hub needs no approval, which must not extend to removing nodes.
-        if !request.dead.is_empty() && node.drills(None).await?.is_scratch(name, &layout.hubs) {
+        if !request.dead.is_empty() && node.catalog().drills(None).await?.is_scratch(name, &layout.hubs) {
             return Err(refused(format!("--dead does not apply to {name:?}, the scratch hub of a drill")));
         }
         let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
@@ -314,20 +314,24 @@ pub fn start<'a>(
         if plan.job.trigger() != Trigger::Automatic {
             let partitions = joined(plan.job.partitions.iter().map(|it| it.partition), ",");
             let detail = format!("plan {hash}; data loss {}; partitions {partitions}", plan.job.loss());
-            node.record_audit_event(by, audit_event(AdminOp::RecoverPartitions, name, &detail)).await?;
+            node.catalog()
+                .record_audit_event(by, audit_event(AdminOp::RecoverPartitions, name, &detail))
+                .await?;
         }
         if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
             // Each node has either reported, which older versions cannot, or is attested dead.
             let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
-            node.change_catalog(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes }))
+            node.catalog()
+                .change_hub(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes }))
                 .await?;
         }
         let job = Box::new(RecoveryJob { by: by.to_owned(), ..plan.job.clone() });
-        match node.change_catalog(name, audited(by, Command::BeginRecovery(job))).await {
+        match node.catalog().change_hub(name, audited(by, Command::BeginRecovery(job))).await {
             Err(HubError::Barred(Refusal::PlanOutdated)) => return Err(stale(name)),
             begun => begun?,
         };
-        let recorded = node.recoveries().await.unwrap_or_default().into_iter().rfind(|job| job.plan == *hash);
+        let recorded =
+            node.catalog().recoveries().await.unwrap_or_default().into_iter().rfind(|job| job.plan == *hash);
         let why = "the recovery has started, but the catalog did not return it; see `outlast recovery list`";
         recorded.ok_or_else(|| OperationError::Coded(&codes::OUTCOME_UNKNOWN, why.to_owned()))
     })

@@ -49,7 +49,7 @@ pub fn set_policy<'a>(
         }
         if !change.dry_run {
             let command = SetRecoveryPolicy { hub: name.to_owned(), policy: policy.clone() };
-            node.change_catalog(name, audited(by, Command::SetRecoveryPolicy(command))).await?;
+            node.catalog().change_hub(name, audited(by, Command::SetRecoveryPolicy(command))).await?;
         }
         Ok(describe_policy(&HubView { recovery: Some(Box::new(policy)), ..hub }))
     })

@@ -44,7 +44,7 @@ impl Job for Recoveries {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let (stores, node) = (&self.stores, self.stores.node());
-            let jobs = node.recoveries().await?;
+            let jobs = node.catalog().recoveries().await?;
             self.running.sync(jobs.iter().map(|job| job.id), |&id, tasks| {
                 let new = move |stores| Recovery { host: JobHost::new(&stores), id, ended: None };
                 JobSpec::on_every_node(format!("recovery {id}")).spawn(node, tasks, stores, new);
@@ -69,10 +69,10 @@ impl Job for Recovery {
                 let is_done = Box::pin(remove_dead_nodes(node, job)).await?;
                 return Ok(if is_done { Next::Done } else { Next::Poll(POLL_EVERY) });
             }
-            let jobs = node.recoveries().await?;
+            let jobs = node.catalog().recoveries().await?;
             let Some(job) = jobs.iter().find(|job| job.id == self.id) else { return Ok(Next::Done) };
             match recovery::round(&self.host, job, &jobs).await? {
-                Progress::Advanced => node.catalog_moved(),
+                Progress::Advanced => node.catalog().announce_change(),
                 Progress::Waiting => return Ok(Next::Poll(POLL_EVERY)),
                 Progress::Ended => self.ended = Some(job.clone()),
             }
@@ -86,14 +86,16 @@ async fn remove_dead_nodes(node: &Node, job: &RecoveryJob) -> Result<bool, Unava
     let mut layout = node.layout_heard_last();
     let mut dead = layout.nodes.clone();
     dead.retain(|it| job.dead.contains(&it.id.0) && it.state == NodeState::Draining);
-    if dead.is_empty() || !node.leads_catalog() {
+    if dead.is_empty() || !node.catalog().is_leader() {
         return Ok(dead.is_empty());
     }
     dead.retain(|view| layout.placements.iter().flat_map(|it| &it.replicas).all(|it| it.node != view.id));
     for view in dead {
         layout = node.layout_with_voters(&VotersOf::All, VOTERS_WAIT).await?;
         if layout.absent.is_silent(view.id) && check_removal_safe(&layout, &view, true).is_ok() {
-            node.change_layout(audited(&job.by, Command::RemoveNode(RemoveNode { node: view.id.0 }))).await?;
+            node.catalog()
+                .propose(audited(&job.by, Command::RemoveNode(RemoveNode { node: view.id.0 })))
+                .await?;
         }
     }
     Ok(false)

@@ -150,7 +150,7 @@ impl Agent {
                 && it.progress.batch == upgrade.progress.batch
                 && restart_due(it, me, running).is_some()
         };
-        if !node.upgrades().await.is_ok_and(|all| all.iter().any(is_unchanged)) {
+        if !node.catalog().upgrades().await.is_ok_and(|all| all.iter().any(is_unchanged)) {
             return Ok(false);
         }
         let timeout_ms = Some(upgrade.policy.timeout_ms);

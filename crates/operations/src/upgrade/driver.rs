@@ -96,7 +96,7 @@ pub(super) async fn store(
     let (id, state, summary) = (after.id, view::state(&after), view::summary(&after));
     let update = UpdateUpgrade { id, revision: before.revision, progress, summary: summary.clone() };
     let (command, is_transition) = (Command::UpdateUpgrade(Box::new(update)), state != view::state(before));
-    Box::pin(node.change_catalog("", if is_transition { audited(by, command) } else { command })).await?;
+    node.catalog().change_hub("", if is_transition { audited(by, command) } else { command }).await?;
     if is_transition && by == BY && matches!(state, UpgradeState::Paused | UpgradeState::RollingBack) {
         tracing::warn!(code = codes::UPGRADE_FAILED.id, "{summary}");
     } else if is_transition || after.progress.stage != before.progress.stage {

@@ -23,7 +23,7 @@ fn allow(action: Kind, nodes: Vec<String>) -> UpgradeStep {
 
 /// The next step of an external upgrade, or whether the node `only` may restart. It changes nothing.
 pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, OperationError> {
-    let upgrades = node.upgrades().await?;
+    let upgrades = node.catalog().upgrades().await?;
     let layout = Box::pin(node.layout()).await?;
     if layout.cluster_settings.edition() < UPGRADES_SINCE {
         return Err(HubError::Barred(Refusal::NodesOlder).into());

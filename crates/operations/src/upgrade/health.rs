@@ -32,7 +32,7 @@ pub(super) async fn first_error(
     policy: &Policy,
     scope: &Scope,
 ) -> Result<Option<String>, Unavailable> {
-    let reports = Box::pin(node.reports()).await?;
+    let reports = node.catalog().reports().await?;
     let (changing, led) = (std::collections::BTreeSet::new(), layout.leaders.keys().copied().collect());
     let mut found = health::observed(layout.cluster(&changing), &led);
     let name = |hub| hub_name(layout, hub).unwrap_or_default();

@@ -24,8 +24,13 @@ pub(super) async fn observe(node: &Node, upgrade: &Upgrade) -> Result<Observatio
     let (mut seen, scope) = if upgrade.is_cluster() {
         (of_cluster(node, &layout, upgrade).await, Scope::Cluster)
     } else {
-        let service =
-            node.services().await?.into_iter().find(|it| it.name == upgrade.service).unwrap_or_default();
+        let service = node
+            .catalog()
+            .services()
+            .await?
+            .into_iter()
+            .find(|it| it.name == upgrade.service)
+            .unwrap_or_default();
         (of_service(node, &layout, upgrade, &service).await, Scope::of(&service))
     };
     if upgrade.progress.phase() == Phase::Upgrading {

@@ -14,13 +14,13 @@ use crate::admin::check_lock;
 
 /// The cluster version, any hold, and the recent rolling upgrades.
 pub async fn status(node: &Node) -> Result<UpgradeStatus, OperationError> {
-    let upgrades = node.upgrades().await?.iter().rev().map(view::describe).collect();
+    let upgrades = node.catalog().upgrades().await?.iter().rev().map(view::describe).collect();
     Ok(UpgradeStatus { upgrades, ..Box::pin(node.upgrade_status()).await? })
 }
 
 /// One rolling upgrade.
 pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, OperationError> {
-    let found = node.upgrades().await?.iter().find(|it| u64::from(it.id) == id).map(view::describe);
+    let found = node.catalog().upgrades().await?.iter().find(|it| u64::from(it.id) == id).map(view::describe);
     found.ok_or_else(|| Coded(&codes::UPGRADE_NOT_FOUND, format!("there is no upgrade {id}")))
 }
 
@@ -31,7 +31,7 @@ pub async fn intervene(
     action: UpgradeAction,
     by: &str,
 ) -> Result<RollingUpgrade, OperationError> {
-    let upgrades = node.upgrades().await?;
+    let upgrades = node.catalog().upgrades().await?;
     let chosen = match service {
         Some(name) => upgrades.iter().rfind(|it| !it.is_cluster() && it.service == name),
         None => view::current(&upgrades),
@@ -60,7 +60,7 @@ pub async fn intervene(
 
 /// Completes the upgrade of Outlast, if there is one, and lifts every hold on the cluster version.
 pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, OperationError> {
-    let mut upgrades = node.upgrades().await?;
+    let mut upgrades = node.catalog().upgrades().await?;
     if let Some(upgrade) = upgrades.iter_mut().find(|it| it.holds_version()) {
         if !upgrade.is_active() {
             Box::pin(check_all_upgraded(node, upgrade)).await?;
@@ -104,6 +104,7 @@ async fn submit(
             stored => return Ok(stored?),
         }
         let newer = node
+            .catalog()
             .upgrades()
             .await?
             .into_iter()

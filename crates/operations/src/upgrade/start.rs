@@ -70,10 +70,10 @@ async fn draft(
         by: by.to_owned(),
         ..Upgrade::default()
     };
-    if !node.has_edition(UPGRADES_SINCE).await? {
+    if !node.catalog().has_edition(UPGRADES_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
-    let earlier = node.upgrades().await?;
+    let earlier = node.catalog().upgrades().await?;
     check_unblocked(&earlier, &upgrade)?;
     upgrade.id = earlier.last().map_or(1, |it| it.id + 1);
     Ok(upgrade)
@@ -146,7 +146,8 @@ pub async fn upgrade_service(
     request: &ServiceUpgradeRequest,
     by: &str,
 ) -> Result<RollingUpgrade, OperationError> {
-    let service = node.services().await?.into_iter().find(|it| it.name == name && it.deleted.is_none());
+    let service =
+        node.catalog().services().await?.into_iter().find(|it| it.name == name && it.deleted.is_none());
     let service = service.ok_or_else(|| {
         Coded(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
     })?;
@@ -204,9 +205,7 @@ async fn begin(
     if dry_run {
         return Ok(RollingUpgrade { state: UpgradeState::Planned, ..planned });
     }
-    match Box::pin(node.change_catalog("", audited(&planned.started_by, Command::BeginUpgrade(command))))
-        .await
-    {
+    match node.catalog().change_hub("", audited(&planned.started_by, Command::BeginUpgrade(command))).await {
         Ok(_) => Ok(planned),
         Err(HubError::Barred(Refusal::PlanOutdated)) => {
             let detail = "another upgrade or a change of the service began at the same time";

@@ -116,7 +116,7 @@ async fn sample(
         }
     }
     if *scope == Scope::Cluster {
-        for service in node.services().await? {
+        for service in node.catalog().services().await? {
             if Box::pin(hosting::instances(node, &service))
                 .await
                 .iter()

@@ -31,7 +31,7 @@ async fn owned_by_blue() -> Guarded {
                 (token_hash(&name).to_vec().into(), roles.into_iter().map(i32::from).collect());
             let credential =
                 CreateCredential { app: app.to_owned(), name, secret_hash, roles, ..Default::default() };
-            guarded.server.node.change_layout(Command::CreateCredential(credential)).await.unwrap();
+            guarded.server.node.catalog().propose(Command::CreateCredential(credential)).await.unwrap();
         }
     }
     guarded.let_in("ann", Role::Operator, &[]).await;

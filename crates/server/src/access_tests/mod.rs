@@ -102,7 +102,7 @@ impl Guarded {
             hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(),
             expires: None,
         });
-        self.server.node.change_layout(command).await.expect("the catalog answers");
+        self.server.node.catalog().propose(command).await.expect("the catalog answers");
         self.server.api.access().ask(&self.server.node).await.expect("the catalog answers");
     }
 
@@ -317,7 +317,7 @@ async fn hub_security_admin_manages_and_sees_only_that_hubs_credentials() {
     for (name, status) in [("all", 404), ("both", 404), ("stranger", 404), ("shop", 204)] {
         assert_eq!(ann("DELETE", &format!("{ALL}/{name}"), String::new()).await.status(), status, "{name}");
     }
-    assert_eq!(guarded.server.node.credentials().await.expect("the catalog answers").len(), 4);
+    assert_eq!(guarded.server.node.catalog().credentials().await.expect("the catalog answers").len(), 4);
     guarded.server.stop().await.expect("an orderly stop");
 }
 
@@ -385,7 +385,7 @@ async fn new_token_works_immediately_on_a_node_that_was_not_notified() {
         roles: vec![Role::Viewer.into()],
         ..CreateCredential::default()
     };
-    guarded.server.node.change_layout(Command::CreateCredential(bob)).await.expect("the catalog answers");
+    guarded.server.node.catalog().propose(Command::CreateCredential(bob)).await.expect("the catalog answers");
     assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), Some("bob"), OWN).await.status(), 200);
     guarded.server.stop().await.expect("an orderly stop");
 }
@@ -410,7 +410,7 @@ async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
     let mut items = items.expect("it may work").into_inner();
     let node = &guarded.server.node;
     let revoke = Command::RemoveCredential(RemoveCredential { name: "worker".to_owned() });
-    node.change_layout(revoke).await.expect("the catalog answers");
+    node.catalog().propose(revoke).await.expect("the catalog answers");
     // This node is not notified; it polls.
     let ended = tokio::time::timeout(DEADLINE, items.message()).await.expect("soon");
     assert_eq!(ended.expect_err("it is ended").code(), Code::Unauthenticated);
@@ -445,7 +445,7 @@ async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
         tokio::task::yield_now().await;
     }
     let revoke = Command::RemoveCredential(RemoveCredential { name: "ann".to_owned() });
-    guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+    guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
     let refusal = async |call: tokio::task::JoinHandle<Result<_, Status>>| {
         let ended = tokio::time::timeout(DEADLINE, call).await.expect("soon").expect("no panic");
         ended.expect_err("it is refused").code()
@@ -478,7 +478,7 @@ async fn rejected_requests_cannot_flood_the_audit_log() {
         let answer = send(&mut http, ("POST", "/api/v1/credentials"), Some("ann"), new.to_string()).await;
         assert!(answer.status().is_client_error(), "{}", answer.status());
     }
-    let page = guarded.server.node.audit_events(0, 100).await.expect("the catalog answers");
+    let page = guarded.server.node.catalog().audit_events(0, 100).await.expect("the catalog answers");
     assert!(
         page.audit_events.iter().all(|audit_event| audit_event.on.len() + audit_event.detail.len() < 1_000)
     );

@@ -46,7 +46,7 @@ async fn a_wait_over_http_ends_with_its_credential() {
             tokio::task::yield_now().await;
         }
         let revoke = Command::RemoveCredential(RemoveCredential { name: "ann".to_owned() });
-        guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+        guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
     };
     let (answer, ()) = tokio::join!(send(&mut http, ("GET", &wait), Some("ann"), String::new()), revoke);
     assert_eq!(answer.status(), 401);
@@ -81,7 +81,7 @@ async fn body_delayed_until_after_revocation_has_no_effect() {
     let mut let_in = *b"HTTP/1.1 100 Continue\r\n\r\n";
     stream.read_exact(&mut let_in).await.expect("the body is asked for");
     let revoke = Command::RemoveCredential(RemoveCredential { name: "thief".to_owned() });
-    guarded.server.node.change_layout(revoke).await.expect("the catalog answers");
+    guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
     guarded.server.api.access().ask(&guarded.server.node).await.expect("the catalog answers");
     stream.write_all(body.as_bytes()).await.expect("it reads");
     let mut status = [0; 12];

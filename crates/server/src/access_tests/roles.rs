@@ -137,7 +137,7 @@ async fn creating_a_hub_afresh_requires_operator_and_recovery_admin() {
         roles: vec![Role::Operator.into(), Role::RecoveryAdmin.into()],
         ..CreateCredential::default()
     });
-    guarded.server.node.change_layout(both).await.expect("the catalog answers");
+    guarded.server.node.catalog().propose(both).await.expect("the catalog answers");
     let client = TaskHubSidecarServiceClient::new(guarded.grpc().await);
     let wipe = async |token: &str| {
         let mut request = tonic::Request::new(proto::CreateTaskHubRequest { recreate_if_exists: true });

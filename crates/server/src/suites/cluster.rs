@@ -89,7 +89,7 @@ async fn list_returns_local_data_and_names_missing_partitions() {
     for partition in (0..6).map(PartitionId) {
         hub.counts(partition).await.expect("it is open and led, also without an order");
     }
-    let placements = node.placements(hub.id()).await.expect("the catalog answers");
+    let placements = node.catalog().placements(hub.id()).await.expect("the catalog answers");
     let away = placements.iter().filter(|placement| placement.replicas[0].node != members[0].id);
     let away: Vec<PartitionId> = away.map(|placement| placement.partition).collect();
     assert!((1..6).contains(&away.len()), "they are spread: {away:?}");

@@ -338,7 +338,7 @@ async fn call_without_deduplication_has_an_unknown_outcome_after_session_loss() 
     let node = Arc::clone(&two.gateway.node);
     let deleting = tokio::spawn(async move { node.delete_hub("default", "ann").await });
     let is_deleted = async || {
-        let hubs = two.leader.node.hubs().await.expect("the catalog answers");
+        let hubs = two.leader.node.catalog().hubs().await.expect("the catalog answers");
         hubs.iter().all(|hub| hub.deleted.is_some())
     };
     let deleted = async {

@@ -33,7 +33,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
         let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval: true });
         let Command::Audited(step) = audited("ann", set) else { panic!("it has a name") };
         let step: &Audited = &step;
-        let version = node.cluster_settings().await.expect("an answer").version;
+        let version = node.catalog().cluster_settings().await.expect("an answer").version;
         let plan = ApplyPlan {
             token: version.to_string().into(),
             version,
@@ -51,14 +51,14 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
     assert!(bench.get("a").await.is_some(), "it works while a second person is asked");
     let approve = audited("bob", Command::Approve(Approve { number: 1 }));
-    assert_eq!(node.change_layout(approve).await.expect("an answer"), Reply::Noted);
+    assert_eq!(node.catalog().propose(approve).await.expect("an answer"), Reply::Noted);
     assert_eq!(wipe().await, Ok(()));
     assert!(bench.get("a").await.is_none());
 
     node.delete_hub("default", "ann").await.expect("it is deleted");
     set_cluster_settings(Lock::Locked).await;
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
-    assert_eq!(node.approvals().await.expect("an answer"), [], "its removal was not tried");
+    assert_eq!(node.catalog().approvals().await.expect("an answer"), [], "its removal was not tried");
     drop(node);
     bench.stop().await;
 }

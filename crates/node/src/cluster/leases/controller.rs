@@ -111,10 +111,10 @@ impl Node {
     async fn send_lease(&self, lease: &Lease, to: String, (cause, epoch_known): (LeaseCause, u64)) {
         let command = steps::send(lease, to.clone(), cause, epoch_known);
         self.metrics.leases.messages.inc();
-        match self.change_layout(audited(steps::BY, catalog::Command::MoveLease(command))).await {
+        match self.catalog.propose(audited(steps::BY, catalog::Command::MoveLease(command))).await {
             Ok(catalog::Reply::Lease(lease)) => {
                 tracing::info!(hub = lease.hub, from = lease.owner, to, ?cause, "lease move started");
-                self.catalog_moved();
+                self.catalog.announce_change();
             }
             // The lease has changed concurrently. Another pass follows immediately.
             Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "cannot move a lease"),
@@ -126,7 +126,7 @@ impl Node {
     async fn note_owner(&self, lease: &Lease, is_gone: bool) {
         let note = steps::note(lease, is_gone);
         self.metrics.leases.messages.inc();
-        match self.change_layout(audited(steps::BY, catalog::Command::NoteOwner(note))).await {
+        match self.catalog.propose(audited(steps::BY, catalog::Command::NoteOwner(note))).await {
             Ok(catalog::Reply::Lease(Lease { hub, owner, .. })) => {
                 if is_gone {
                     tracing::warn!(
@@ -138,7 +138,7 @@ impl Node {
                 } else {
                     tracing::info!(hub, owner, "the owner site of a task hub is back");
                 }
-                self.catalog_moved();
+                self.catalog.announce_change();
             }
             refused => {
                 tracing::debug!(hub = lease.hub, ?refused, "cannot record the owner site's status")
@@ -173,7 +173,7 @@ impl Node {
         let counted = tokio::time::timeout(COUNT_WAIT, open_work(hub)).await.ok().flatten();
         let (open, positions) = counted.map_or((None, Vec::new()), |(open, at)| (Some(open), at));
         let command = GrantLease { pause_ms, open, positions, ..steps::grant(lease, moving) };
-        match self.change_layout(catalog::Command::GrantLease(command)).await {
+        match self.catalog.propose(catalog::Command::GrantLease(command)).await {
             Ok(catalog::Reply::Lease(granted)) => {
                 tracing::info!(
                     hub = hub.name(),
@@ -182,7 +182,7 @@ impl Node {
                     before = %lease.party(),
                     "a task hub has a new lease"
                 );
-                self.catalog_moved();
+                self.catalog.announce_change();
             }
             Ok(refused) => tracing::debug!(hub = lease.hub, ?refused, "cannot grant a lease"),
             Err(why) => tracing::debug!(hub = lease.hub, %why, "cannot grant a lease"),
@@ -192,7 +192,7 @@ impl Node {
     /// Commits a new hub's owner in its partitions, which would otherwise serve any app until the next lease pass.
     /// That pass also covers a partition that is late here.
     pub(crate) async fn announce_first_owner(&self, hub: &Arc<Hub>, to: String, app: String) {
-        self.catalog_moved();
+        self.catalog.announce_change();
         let first = LeaseMove { epoch: 1, to, app, ..LeaseMove::default() };
         let _late = tokio::time::timeout(RAISE_WAIT, raise(hub, (&Lease::default(), &first))).await;
     }

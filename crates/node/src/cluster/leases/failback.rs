@@ -76,7 +76,7 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
             note_gate(&mut closed, &hub, gate);
             // Pause for as long as the check took: scanning many instances is expensive.
             asked.insert(hub.id(), now + now.saturating_sub(began) + ASK_EVERY);
-        } else if node.leads_catalog() {
+        } else if node.catalog().is_leader() {
             let there = seen.borrow_and_update().clone();
             asked.retain(|_, again| *again > now);
             for hub in node.open_hub_list() {
@@ -142,7 +142,7 @@ impl Node {
         facts: &ReturnFacts,
     ) -> Option<(ReturnFacts, Timestamp, BTreeSet<PartitionId>)> {
         let at = timestamp(self.clock().wall());
-        let (_, changes) = self.lease_and_changes(hub.id()).await.ok()?;
+        let (_, changes) = self.catalog.lease_and_changes(hub.id()).await.ok()?;
         let site = lease.policy.preferred.as_deref()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
         let layout = self.catalog.cached();
@@ -197,7 +197,7 @@ impl Node {
             }),
             Err(gate) => return Some(gate),
         };
-        match self.change_layout(audited(steps::BY, command)).await {
+        match self.catalog.propose(audited(steps::BY, command)).await {
             Ok(catalog::Reply::Lease(now)) => {
                 let (from, hub) = (&now.owner, hub.name());
                 if now.moving.is_some() {
@@ -211,7 +211,7 @@ impl Node {
                         "failback awaits approval"
                     );
                 }
-                self.catalog_moved();
+                self.catalog.announce_change();
             }
             refused => tracing::debug!(hub = hub.name(), ?refused, "cannot start failback"),
         }

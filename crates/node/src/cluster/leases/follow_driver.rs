@@ -102,7 +102,7 @@ async fn act(node: &Node, lease: &Lease, finding: Finding, poll: &Poll<'_>) -> R
         Finding::Record(note) => drop(node.change_lease(Command::NoteWorker(note)).await?),
         // The receipts are read only if nothing but the flap budget could hold the hub.
         Finding::Deserted if fail_over(lease, &[], poll).is_ok() => {
-            let (current, changes) = node.lease_and_changes(HubId(lease.hub)).await?;
+            let (current, changes) = node.catalog().lease_and_changes(HubId(lease.hub)).await?;
             if current == *lease
                 && let Ok(command) = fail_over(lease, &changes, poll)
                 && let catalog::Reply::Lease(moved) =

@@ -47,7 +47,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     loop {
         let looked = node.look_at_leases(&mut watch, &mut pauses, is_news).await;
         let pause = match &looked {
-            Ok(()) if node.leads_catalog() && node.moves_any(watch.leases()) => LOOK_AGAIN,
+            Ok(()) if node.catalog().is_leader() && node.moves_any(watch.leases()) => LOOK_AGAIN,
             Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
             Ok(()) => LOOK_EVERY,
             Err(why) => {
@@ -103,7 +103,7 @@ impl Node {
             && watch.leases().iter().all(is_settled);
         watch.look(&self.seen(&layout), self.platform.clock.monotonic());
         let leases = if is_news || !is_calm {
-            Box::pin(self.unless_older(self.leases())).await?
+            self.catalog.unless_older(self.catalog.leases()).await?
         } else {
             watch.leases().to_vec()
         };
@@ -116,7 +116,7 @@ impl Node {
         }
         let leases = watch.leases().to_vec();
         self.hand_over_misplaced(watch.leaders(), (&layout, &seen), &leases);
-        if self.leads_catalog() && !layout.nodes.is_empty() {
+        if self.catalog.is_leader() && !layout.nodes.is_empty() {
             self.move_leases((&layout, &seen), watch, pauses).await;
         } else {
             pauses.clear();

@@ -38,14 +38,14 @@ impl LeaseStatus {
 impl Node {
     /// Proposes a lease change, and notifies the catalog leader immediately.
     pub async fn change_lease(&self, command: catalog::Command) -> Result<catalog::Reply, Unavailable> {
-        let reply = self.change_layout(command).await?;
-        self.catalog_moved();
+        let reply = self.catalog.propose(command).await?;
+        self.catalog.announce_change();
         Ok(reply)
     }
 
     /// `None` if the hub does not exist.
     pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
-        let (layout, leases) = (self.layout().await?, self.leases().await?);
+        let (layout, leases) = (self.layout().await?, self.catalog.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
         let drained = drained(&layout, &leases);
         let lease = leases.into_iter().find(|lease| Some(lease.hub) == id);

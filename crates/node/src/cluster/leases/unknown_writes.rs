@@ -100,7 +100,7 @@ impl Node {
                 let Some(Inner { epoch, .. }) = ended.first() else { break };
                 let writes = ended.iter().map(|kept| kept.write.clone()).collect();
                 let command = RecordUnknownWrites { hub: hub.id().0, epoch: *epoch, writes };
-                match self.change_layout(catalog::Command::RecordUnknownWrites(command)).await {
+                match self.catalog.propose(catalog::Command::RecordUnknownWrites(command)).await {
                     Ok(catalog::Reply::Refused(why)) => {
                         tracing::debug!(hub = hub.name(), ?why, "no receipt for writes with unknown outcome");
                     }

@@ -18,9 +18,9 @@ async fn replica_whose_snapshot_does_not_fit_is_relocated() {
     // It holds nothing, so it is given a replica.
     let fourth = first.with_another(&net, 4).await;
     fourth.disk.set_capacity(Some(10 << 20));
-    let mut known = first.node.known();
-    let told = known.wait_for(|layout| layout.absent.full.contains(&fourth.id));
-    drop(tokio::time::timeout(PATIENCE, told).await.expect("it is chosen no more").expect("it runs"));
+    let mut watch = first.node.catalog().watch();
+    let told = watch.wait_for(|layout| layout.absent.full.contains(&fourth.id));
+    drop(tokio::time::timeout(PATIENCE, told).await.expect("it is chosen no more"));
     first.sees_replaced(fourth.id).await;
     let is_told = || fourth.node.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
     assert!(is_told());

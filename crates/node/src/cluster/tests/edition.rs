@@ -49,8 +49,8 @@ async fn cluster_version_is_persisted_with_its_first_frame_and_not_before() {
 async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_peers() {
     let (net, disk) = (Net::new(), SimDisk::new(2));
     let first = start(&net, 1, SimDisk::new(1)).await;
-    let mut known = first.node.known();
-    let raised = known.wait_for(|layout| layout.cluster_settings.edition() == EDITION);
+    let mut watch = first.node.catalog().watch();
+    let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == EDITION);
     drop(tokio::time::timeout(PATIENCE, raised).await.expect("it is raised"));
     let second = open(&net, (2, "none"), &disk).await;
     net.join(NodeId(2), Arc::clone(second.gateway()));

@@ -142,19 +142,21 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let leads = members.iter().position(|member| member.node.catalog.is_leader());
     let leader = members.remove(leads.expect("one of them has just answered"));
     let node = &members[0].node;
-    let mut known = node.known();
-    let raised = known.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
+    let mut watch = node.catalog().watch();
+    let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
     drop(tokio::time::timeout(PATIENCE, raised).await.expect("all know request ids"));
     net.cable.swallow_outcomes(true);
     let dies = async {
-        while !node.hubs().await.expect("the catalog answers").iter().any(|hub| hub.name == "bills") {}
+        while !node.catalog().hubs().await.expect("the catalog answers").iter().any(|hub| hub.name == "bills")
+        {
+        }
         net.cable.swallowed(1).await;
         net.cable.swallow_outcomes(false);
         leader.end(&net).await;
     };
     let both = async { tokio::join!(node.create_hub("bills", (1, Mode::Conservative), "ann"), dies).0 };
     drop(tokio::time::timeout(PATIENCE, Box::pin(both)).await.expect("both end").expect("it is created"));
-    let audit_events = node.audit_events(0, 100).await.expect("the catalog answers").audit_events;
+    let audit_events = node.catalog().audit_events(0, 100).await.expect("the catalog answers").audit_events;
     assert_eq!(
         audit_events.iter().filter(|audit_event| audit_event.on == "bills").count(),
         1,

@@ -20,7 +20,7 @@ impl Member {
             let mut often = tokio::time::interval(Duration::from_millis(20));
             loop {
                 often.tick().await;
-                let leases = self.node.leases().await.unwrap_or_default();
+                let leases = self.node.catalog().leases().await.unwrap_or_default();
                 if let Some(lease) = leases.into_iter().find(|lease| lease.owner == site)
                     && lease.moving.is_none()
                 {
@@ -97,9 +97,9 @@ async fn hub_changes_site_by_handover_and_by_failover() {
         operation: "by-hand".to_owned(),
         ..MoveLease::default()
     };
-    let moved = third.node.change_layout(catalog::Command::MoveLease(hand_over)).await;
+    let moved = third.node.catalog().propose(catalog::Command::MoveLease(hand_over)).await;
     assert!(matches!(moved, Ok(catalog::Reply::Lease(_))), "{moved:?}");
-    third.node.catalog_moved();
+    third.node.catalog().announce_change();
     let handed = third.is_owned_by("east").await;
     assert!(handed.epoch > began.epoch);
     let before = west.load(Ordering::SeqCst);

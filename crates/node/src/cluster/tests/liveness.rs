@@ -8,19 +8,19 @@ use crate::layout::Layout;
 impl Member {
     /// Waits until every group has three voters, none of them on the lost node.
     pub(super) async fn sees_replaced(&self, lost: NodeId) {
-        let mut known = self.node.known();
+        let mut watch = self.node.catalog().watch();
         let replaced = async {
             loop {
-                let layout = Arc::clone(&known.borrow_and_update());
+                let layout = watch.layout();
                 if self.is_replaced_in(&layout, lost).await {
                     return;
                 }
                 // Membership also changes without a catalog change.
-                drop(tokio::time::timeout(Duration::from_millis(50), known.changed()).await);
+                drop(tokio::time::timeout(Duration::from_millis(50), watch.next_layout()).await);
             }
         };
         if tokio::time::timeout(PATIENCE, replaced).await.is_err() {
-            let layout = Arc::clone(&self.node.known().borrow());
+            let layout = self.node.catalog().cached();
             let Layout { placements, absent, .. } = &*layout;
             panic!("nobody takes the place of {lost}: {absent:?}, {placements:?}");
         }
@@ -62,9 +62,9 @@ async fn lost_node_is_replaced_and_returns_as_an_ordinary_node() {
     // Now the first node is lost, and the returned node can replace it.
     fourth.sees_replaced(NodeId(1)).await;
     // Its failure timeout starts at its own first observation.
-    let mut known = second.node.known();
-    let agrees = known.wait_for(|layout| layout.absent.is_replaced(NodeId(1)));
-    drop(tokio::time::timeout(PATIENCE, agrees).await.expect("it is lost to this one too").expect("it runs"));
+    let mut watch = second.node.catalog().watch();
+    let agrees = watch.wait_for(|layout| layout.absent.is_replaced(NodeId(1)));
+    drop(tokio::time::timeout(PATIENCE, agrees).await.expect("it is lost to this one too"));
     drop(there);
     for member in [second, third, fourth] {
         member.end(&net).await;
@@ -143,9 +143,9 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     drop(node);
     let third = start(&net, id.0, disk).await;
     for member in [&first, &third] {
-        let mut known = member.node.known();
-        let counts = known.wait_for(|layout| layout.nodes.len() == 4 && layout.absent.nodes.is_empty());
-        drop(tokio::time::timeout(PATIENCE, counts).await.expect("nobody is silent").expect("it runs"));
+        let mut watch = member.node.catalog().watch();
+        let counts = watch.wait_for(|layout| layout.nodes.len() == 4 && layout.absent.nodes.is_empty());
+        drop(tokio::time::timeout(PATIENCE, counts).await.expect("nobody is silent"));
     }
     drop(hub);
     for member in [first, second, third, fourth] {
@@ -162,7 +162,7 @@ async fn node_reachable_by_one_peer_is_not_unresponsive() {
     let second = first.with_another(&net, 2).await;
     let third = first.with_another(&net, 3).await;
     first.has_voters(3).await;
-    let nodes = first.node.known().borrow().nodes.clone();
+    let nodes = first.node.catalog().cached().nodes.clone();
     net.cable.cut(first.id, second.id);
     let told = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -207,12 +207,12 @@ async fn health_conditions_are_visible_from_other_nodes() {
     let second = first.with_another(&net, 2).await;
     second.node.metrics().partitions.halted.inc();
     let reported = async {
-        let mut known = first.node.known();
+        let mut watch = first.node.catalog().watch();
         loop {
-            if let Some(report) = first.node.reports().await.unwrap_or_default().pop() {
+            if let Some(report) = first.node.catalog().reports().await.unwrap_or_default().pop() {
                 return report;
             }
-            known.changed().await.expect("the node is there");
+            watch.next_layout().await;
         }
     };
     let report = tokio::time::timeout(PATIENCE, reported).await.expect("it is reported");
@@ -246,9 +246,9 @@ async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
     let aside = third.node.registry.get(hub, partition).unwrap().0.path.with_extension("damaged");
     third.disk.fail_removals(u64::MAX);
-    let version = first.node.known().borrow().placement(hub, partition).expect("it is placed").version;
+    let version = first.node.catalog().cached().placement(hub, partition).expect("it is placed").version;
     let rebuild = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1, 2] };
-    let placed = first.node.change_layout(catalog::Command::PlaceReplicas(rebuild)).await;
+    let placed = first.node.catalog().propose(catalog::Command::PlaceReplicas(rebuild)).await;
     assert!(matches!(placed, Ok(catalog::Reply::Placement(_))), "{placed:?}");
     until(async || third.disk.contents(&aside).is_some()).await;
     [first, second, third]

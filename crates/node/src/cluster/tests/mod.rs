@@ -79,13 +79,12 @@ async fn second_node_can_be_lost_without_reducing_availability() {
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     let second = first.with_another(&net, 2).await;
     first.node.create_hub("later", (2, Mode::Conservative), "ann").await.expect("it is created");
-    let mut known = first.node.known();
-    let placed = known.wait_for(|layout| {
+    let mut watch = first.node.catalog().watch();
+    let placed = watch.wait_for(|layout| {
         let is_whole = layout.nodes.len() == 2 && layout.placements.len() == 5;
         is_whole && placer::moves(layout, &BTreeSet::new()).is_empty()
     });
-    let placed =
-        tokio::time::timeout(PATIENCE, placed).await.expect("there is nothing to move").expect("it runs");
+    let placed = tokio::time::timeout(PATIENCE, placed).await.expect("there is nothing to move");
     let nodes = |it: &catalog::PlacementView| it.replicas.iter().map(|it| it.node.0).collect::<Vec<_>>();
     assert_eq!(placed.placements.iter().map(nodes).collect::<Vec<_>>(), vec![[1]; 5]);
     drop(placed);
@@ -150,7 +149,7 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     let disk = first.end(&net).await;
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
-    let (mut known, access) = (third.node.known(), Arc::new(Access::default()));
+    let (mut watch, access) = (third.node.catalog().watch(), Arc::new(Access::default()));
     access.spawn(&third.node, third.node.tasks());
     let knows_ann = async {
         let mut often = tokio::time::interval(Duration::from_millis(20));
@@ -159,13 +158,13 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
         }
     };
     tokio::time::timeout(PATIENCE, knows_ann).await.expect("it remembers");
-    assert!(known.borrow().is_kept);
+    assert!(watch.layout().is_kept);
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
     // A second node restores the quorum of both the hub and the catalog.
     let first = start(&net, 1, disk).await;
-    let heard = known.wait_for(|layout| !layout.is_kept);
+    let heard = watch.wait_for(|layout| !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog is heard"));
     assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(hub);
@@ -190,11 +189,11 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
     first.node.create_hub("old", (1, Mode::Conservative), "ann").await.expect("it is created");
     first.node.delete_hub("old", "ann").await.expect("it is deleted");
     let drain = SetNodeState { node: 1, state: NodeState::Draining.into(), version: None };
-    let reply = first.node.change_layout(catalog::Command::SetNodeState(drain)).await.expect("a leader");
+    let reply = first.node.catalog().propose(catalog::Command::SetNodeState(drain)).await.expect("a leader");
     assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
-    others[0].node.catalog_moved();
-    let mut known = others[1].node.known();
-    let emptied = known.wait_for(|layout| {
+    others[0].node.catalog().announce_change();
+    let mut watch = others[1].node.catalog().watch();
+    let emptied = watch.wait_for(|layout| {
         layout
             .placements
             .iter()
@@ -204,14 +203,14 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
     drop(tokio::time::timeout(PATIENCE, emptied).await.expect("replicas are placed elsewhere"));
     others[0].has_voters(3).await;
     let left = async {
-        let mut known = first.node.known();
+        let mut watch = first.node.catalog().watch();
         while !first.node.registry.all().is_empty() {
-            known.changed().await.expect("the node is there");
+            watch.next_layout().await;
         }
     };
     tokio::time::timeout(PATIENCE, left).await.expect("nothing of it stays");
     let remove = catalog::Command::RemoveNode(RemoveNode { node: 1 });
-    let reply = others[0].node.change_layout(remove).await.expect("a leader");
+    let reply = others[0].node.catalog().propose(remove).await.expect("a leader");
     assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
     drop(hub);
     first.end(&net).await;
@@ -242,16 +241,16 @@ async fn replica_that_failed_to_open_is_not_recreated() {
     let metrics = node.node.metrics();
     let halted = async {
         while metrics.partitions.halted.get() < 2 {
-            node.node.catalog_moved();
-            let mut known = node.node.known();
-            known.changed().await.expect("the node is there");
+            node.node.catalog().announce_change();
+            let mut watch = node.node.catalog().watch();
+            watch.next_layout().await;
         }
     };
     tokio::time::timeout(PATIENCE, halted).await.expect("it is counted");
     for _ in 0..3 {
-        node.node.catalog_moved();
-        let mut known = node.node.known();
-        known.changed().await.expect("the node is there");
+        node.node.catalog().announce_change();
+        let mut watch = node.node.catalog().watch();
+        watch.next_layout().await;
     }
     assert_eq!(metrics.partitions.halted.get(), 2, "it is not tried again");
     assert!(
@@ -273,11 +272,11 @@ async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
     let delete = catalog::Command::DeleteHub(catalog::DeleteHub { name: "orders".to_owned() });
     let remove = catalog::Command::RemoveHub(catalog::RemoveHub { name: "orders".to_owned() });
     for command in [delete, remove] {
-        first.node.change_layout(command).await.expect("the catalog answers");
+        first.node.catalog().propose(command).await.expect("the catalog answers");
     }
     let told = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
     assert!(matches!(told, Some(HubError::Unavailable(Unavailable::Unknown))), "{told:?}");
-    assert_eq!(first.node.hubs().await.expect("the catalog answers").len(), 1);
+    assert_eq!(first.node.catalog().hubs().await.expect("the catalog answers").len(), 1);
     first.node.stop().await.expect("an orderly stop");
     net.cable.unplug();
 }
@@ -299,7 +298,7 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     tokio::time::timeout(PATIENCE, half_way).await.expect("the replica is opened");
     let goes_on = async {
         let is_deleted = |hub: &catalog::HubView| hub.deleted.is_some();
-        while !first.node.hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
+        while !first.node.catalog().hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
         look.await.expect("the catalog answers");
     };
     let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), goes_on).0 };
@@ -342,12 +341,12 @@ async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
     first.has_voters(3).await;
     for other in &others {
         let opened = async {
-            let mut known = other.node.known();
+            let mut watch = other.node.catalog().watch();
             while other.node.open_hub_named("orders").is_none_or(|hub| hub.id() != new.id())
                 || other.node.registry.all().iter().any(|(replica_handle, _)| replica_handle.hub == old.id())
                 || other.node.registry.get(new.id(), PartitionId(1)).is_none()
             {
-                known.changed().await.expect("the node is there");
+                watch.next_layout().await;
             }
         };
         tokio::time::timeout(PATIENCE, opened).await.expect("the new hub is open");
@@ -368,8 +367,8 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
     let second = first.with_another(&net, 2).await;
     for member in [&first, &second] {
-        let mut known = member.node.known();
-        let raised = known.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
+        let mut watch = member.node.catalog().watch();
+        let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
         drop(tokio::time::timeout(PATIENCE, raised).await.expect("both know it"));
         assert_eq!(member.node.gateway().agreed().edition(), catalog::EDITION);
     }
@@ -385,7 +384,7 @@ async fn command_that_an_older_node_would_misread_does_not_reach_the_log() {
     node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
     let entries = node.metrics().log.commits.get();
     let create = catalog::CreateHub { placement: Some(Default::default()), ..Default::default() };
-    let told = node.change_layout(catalog::Command::CreateHub(create)).await;
+    let told = node.catalog().propose(catalog::Command::CreateHub(create)).await;
     assert_eq!(told, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
     assert_eq!(node.metrics().log.commits.get(), entries);
     node.stop().await.expect("an orderly stop");

@@ -44,8 +44,8 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     let group = (hub.id(), PartitionId(0));
     let (lost, nobody) = ([NodeId(3)].into(), [].into());
     let first = Arc::clone(&members[0].node);
-    let mut known = first.known();
-    let reported = known.wait_for(|layout| {
+    let mut watch = first.catalog().watch();
+    let reported = watch.wait_for(|layout| {
         layout.placements[0].replicas.len() == 3 && first.unfenceable(layout, &lost).is_empty()
     });
     drop(tokio::time::timeout(PATIENCE, reported).await.expect("the third reports its seed set"));

@@ -25,13 +25,13 @@ impl Member {
     async fn has_others_than(&self, before: &BTreeSet<GroupKey>) {
         let metrics = self.node.metrics();
         let replaced = async {
-            let mut known = self.node.known();
+            let mut watch = self.node.catalog().watch();
             loop {
                 let now = keys(self);
                 if now.len() == before.len() && now != *before && metrics.partitions.halted.get() == 0 {
                     return;
                 }
-                known.changed().await.expect("the node is there");
+                watch.next_layout().await;
             }
         };
         tokio::time::timeout(PATIENCE, replaced).await.expect("damaged replicas are replaced");
@@ -192,15 +192,20 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     let mut disks = disks_of(&net, [first, second, third]).await;
     let (first, second) = (start(&net, 1, old).await, start(&net, 2, disks.remove(1).1).await);
     // Without an acceptable catalog, the node falls back to its cached layout.
-    let mut known = second.node.known();
-    let is_kept = known.wait_for(|layout| !layout.nodes.is_empty());
-    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").expect("it runs").is_kept);
+    let mut watch = second.node.catalog().watch();
+    let is_kept = watch.wait_for(|layout| !layout.nodes.is_empty());
+    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").is_kept);
     assert!(second.node.follow_hubs().await.is_err(), "as after a plan");
     assert_eq!(keys(&second), before);
     let found = second.node.known_hub("later").await.err();
     assert!(matches!(found, Some(HubError::Unavailable(_))), "it cannot know: {found:?}");
     assert!(
-        second.node.record_audit_event("ann", audit_event(AdminOp::FreezeHub, "order", "")).await.is_err(),
+        second
+            .node
+            .catalog()
+            .record_audit_event("ann", audit_event(AdminOp::FreezeHub, "order", ""))
+            .await
+            .is_err(),
         "it would be lost"
     );
     assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
@@ -250,6 +255,7 @@ async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
     for order in &orders {
         members[0]
             .node
+            .catalog()
             .record_audit_event("ann", audit_event(AdminOp::FreezeHub, order.as_str(), ""))
             .await
             .expect("it is written down");
@@ -289,8 +295,8 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
     for (id, disk) in disks {
         members.push(start(net, id, disk).await);
     }
-    let mut known = members[0].node.known();
-    let heard = known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
+    let mut watch = members[0].node.catalog().watch();
+    let heard = watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
     drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
     has_all(&members).await;
     // A replica that missed the election is replaced, and catches up before it votes.
@@ -308,7 +314,7 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
         assert!(hub.instance(id, false).await.expect("the two are a majority").is_some(), "{id} is lost");
     }
     let audit_events =
-        members[0].node.audit_events(0, 100).await.expect("the two are a majority").audit_events;
+        members[0].node.catalog().audit_events(0, 100).await.expect("the two are a majority").audit_events;
     assert_eq!(
         audit_events.iter().filter(|audit_event| audit_event.verb == "freeze-hub").count(),
         orders.len()
@@ -454,8 +460,8 @@ async fn unopened_replica_is_removed_with_its_hub() {
     let file = Path::new("/data/tables/hub-1-partition-0.redb");
     assert!(disk.flip_bit(file, 0, 0));
     let first = start(&net, 1, disk).await;
-    let mut known = first.node.known();
-    known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await.expect("the node is there");
+    let mut watch = first.node.catalog().watch();
+    watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await;
     let halted = || first.node.metrics().partitions.halted.get();
     assert_eq!(halted(), 1);
     first.node.delete_hub("orders", "ann").await.expect("it is deleted");
@@ -545,8 +551,8 @@ async fn sole_replica_reports_corruption_in_an_unread_row_and_keeps_serving() {
     // A clean shutdown checkpoints all rows.
     let disk = first_with_cold_rows(&net).await.end(&net).await;
     let first = start(&net, 1, disk).await;
-    let mut known = first.node.known();
-    known.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await.expect("the node is there");
+    let mut watch = first.node.catalog().watch();
+    watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await;
     first.has_voters(1).await;
     rot_rows_with(&first.disk, COLD);
     let metrics = Arc::clone(first.node.metrics());

@@ -13,7 +13,7 @@ async fn replicate(member: &Member, target: u32) {
         min: 1,
         ..SetReplication::default()
     });
-    until(async || member.node.change_layout(set.clone()).await == Ok(catalog::Reply::Noted)).await;
+    until(async || member.node.catalog().propose(set.clone()).await == Ok(catalog::Reply::Noted)).await;
 }
 
 /// Waits until the first partition has one replica, and returns its node.
@@ -78,7 +78,7 @@ async fn sole_replica_resumes_after_a_restart_once_its_move_target_is_abandoned(
         let Ok(layout) = holder.node.layout().await else { return false };
         let version = layout.placement(hub, PartitionId(0)).expect("it is placed").version;
         let place = PlaceReplicas { hub: hub.0, partition: 0, version, nodes: nodes.clone() };
-        let placed = holder.node.change_layout(catalog::Command::PlaceReplicas(place)).await;
+        let placed = holder.node.catalog().propose(catalog::Command::PlaceReplicas(place)).await;
         matches!(placed, Ok(catalog::Reply::Placement(_)))
     })
     .await;

@@ -25,7 +25,7 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     let drills = super::from_catalog(Box::pin(crate::admin::drills::findings(node)));
     let (collected, jobs, drills) =
         tokio::join!(biased; node.collect_evidence(&[], WAIT), running_jobs(node), drills);
-    let (layout, mut found) = (Arc::clone(&node.known().borrow()), Vec::new());
+    let (layout, mut found) = (node.catalog().cached(), Vec::new());
     for ((hub, partition), since) in node.lost_quorums() {
         let detail = format!("quorum lost since {}; run `outlast recovery status`", time(since));
         found.push((

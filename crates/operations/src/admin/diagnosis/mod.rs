@@ -106,7 +106,7 @@ fn state(survey: &Survey<'_>, leaderless: &[Group], open: &[RecoveryJob]) -> Rec
 
 /// The running recoveries; `None` if the catalog is unavailable.
 async fn running_jobs(node: &Node) -> Option<Vec<RecoveryJob>> {
-    let mut jobs = from_catalog(node.recoveries()).await?;
+    let mut jobs = from_catalog(node.catalog().recoveries()).await?;
     jobs.retain(RecoveryJob::is_running);
     Some(jobs)
 }

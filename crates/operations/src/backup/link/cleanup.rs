@@ -31,7 +31,7 @@ impl Job for Cleanup {
                 let present = service.standby_copies();
                 self.may_have_files = !present.is_empty();
                 if self.may_have_files {
-                    let links = service.node.backups().await?.links;
+                    let links = service.node.catalog().backups().await?.links;
                     service.remove_obsolete_copies(present, &links);
                 }
             }

@@ -47,7 +47,7 @@ impl Job for Discovery {
 
 impl BackupService {
     async fn discover(&self, checked: &mut Checked) -> Result<(), OperationError> {
-        let (backups, mut hubs) = (self.node.backups().await?, self.node.hubs().await?);
+        let (backups, mut hubs) = (self.node.catalog().backups().await?, self.node.catalog().hubs().await?);
         hubs.retain(|hub| {
             hub.deleted.is_none()
                 && hub.backup.is_enabled()

@@ -110,7 +110,8 @@ impl Host for NodeHost<'_> {
             partitions.iter().all(|it| it.state.progress.snapshot >= it.state.progress.run.max(1));
         let mut restorable = None;
         if is_current && has_snapshots && archive != self.link.record.archive {
-            let placements = self.service.node.placements(view.id).await.map_err(OperationError::from)?;
+            let placements =
+                self.service.node.catalog().placements(view.id).await.map_err(OperationError::from)?;
             restorable = Some(
                 placements.iter().map(|it| it.lineage(view.lineage()).0).fold(view.lineage().0, u64::max),
             );

@@ -95,7 +95,7 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: S
 
 impl BackupService {
     async fn link(&self, hub: &str) -> Result<Link, OperationError> {
-        let backups = self.node.backups().await?;
+        let backups = self.node.catalog().backups().await?;
         let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {
             let why = format!("task hub {hub:?} has no link in this cluster");
             return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
@@ -103,7 +103,7 @@ impl BackupService {
         let record = Record::decode(row.observed.record.clone()).map_err(|why| {
             refused(format!("the catalog's copy of the ownership record is unreadable: {why}"))
         })?;
-        let view = self.node.hubs().await?.into_iter().find(|view| view.name == hub);
+        let view = self.node.catalog().hubs().await?.into_iter().find(|view| view.name == hub);
         Ok(Link { row, record, cluster: backups.cluster, view })
     }
 
@@ -119,7 +119,7 @@ impl BackupService {
     async fn step_link(&self, row: &LinkRow, step: LinkStep) -> Result<(), OperationError> {
         let change = ChangeLink { hub: row.hub.clone(), reserved: row.reserved, step: Some(step) };
         if change.audit_text().is_none() {
-            Box::pin(self.node.change_catalog(&row.hub, Command::ChangeLink(change))).await?;
+            self.node.catalog().change_hub(&row.hub, Command::ChangeLink(change)).await?;
         } else {
             Box::pin(self.change(&row.hub, BY, Command::ChangeLink(change))).await?;
             self.node.refresh_hubs();

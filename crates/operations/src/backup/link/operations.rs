@@ -111,7 +111,8 @@ impl BackupService {
             if !is_hub_name(hub) {
                 return Err(HubError::InvalidName(hub.to_owned()).into());
             }
-            let (url, backups) = (from.parse::<Location>()?.url().to_owned(), self.node.backups().await?);
+            let (url, backups) =
+                (from.parse::<Location>()?.url().to_owned(), self.node.catalog().backups().await?);
             match backups.links.iter().find(|row| row.hub == hub) {
                 Some(row) if row.url == url && row.reserved != 0 => return self.show_link(hub).await,
                 Some(row) => {
@@ -119,7 +120,7 @@ impl BackupService {
                 }
                 None => {}
             }
-            if self.node.hubs().await?.iter().any(|view| view.name == hub) {
+            if self.node.catalog().hubs().await?.iter().any(|view| view.name == hub) {
                 return Err(refused(format!(
                     "this cluster has a task hub {hub:?}; run the command on the standby, or delete and remove this hub first"
                 )));
@@ -251,7 +252,9 @@ impl BackupService {
             let ignore_unreachable = options.ignore_unreachable;
             let detail =
                 format!("from {}; ignore unreachable {ignore_unreachable}", link.record.owner.address);
-            Box::pin(self.node.record_audit_event(by, audit_event(AdminOp::SwitchOverLink, hub, &detail)))
+            self.node
+                .catalog()
+                .record_audit_event(by, audit_event(AdminOp::SwitchOverLink, hub, &detail))
                 .await?;
             let request =
                 Request { by: by.to_owned(), timeout_seconds, ignore_unreachable, ..Request::default() };
@@ -374,11 +377,13 @@ impl BackupService {
             }
             let fence =
                 if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
-            Box::pin(self.node.record_audit_event(
-                by,
-                audit_event(AdminOp::FailOverLink, hub, &format!("plan {}; {fence}", plan.plan)),
-            ))
-            .await?;
+            self.node
+                .catalog()
+                .record_audit_event(
+                    by,
+                    audit_event(AdminOp::FailOverLink, hub, &format!("plan {}; {fence}", plan.plan)),
+                )
+                .await?;
             let request = Request { by: by.to_owned(), ..Request::default() };
             Box::pin(self.start_request(link, State::FailingOver, request)).await
         })
@@ -391,7 +396,9 @@ impl BackupService {
             if link.record.state() == State::Ended {
                 return Ok(());
             }
-            Box::pin(self.node.record_audit_event(by, audit_event(AdminOp::DeleteLink, hub, &link.row.url)))
+            self.node
+                .catalog()
+                .record_audit_event(by, audit_event(AdminOp::DeleteLink, hub, &link.row.url))
                 .await?;
             self.append_record(&link, &link.record.next(State::Ended)).await
         })
@@ -406,10 +413,11 @@ impl BackupService {
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let known = self.link(hub).await?;
-            Box::pin(
-                self.node.record_audit_event(by, audit_event(AdminOp::ForceDeleteLink, hub, &known.row.url)),
-            )
-            .await?;
+
+            self.node
+                .catalog()
+                .record_audit_event(by, audit_event(AdminOp::ForceDeleteLink, hub, &known.row.url))
+                .await?;
             let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
                 Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
                     return self.append_record(&link, &link.record.next(State::Ended)).await;

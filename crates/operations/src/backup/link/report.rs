@@ -69,7 +69,7 @@ impl BackupService {
     /// Every link of this cluster.
     pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
         Box::pin(async move {
-            let rows = self.node.backups().await?.links;
+            let rows = self.node.catalog().backups().await?.links;
             let described: Vec<_> = rows.iter().map(|row| Box::pin(self.show_link(&row.hub))).collect();
             let mut links = join_all(described).await;
             links.retain(|link| !link.as_ref().is_err_and(|error| error.code() == &codes::LINK_NOT_FOUND));

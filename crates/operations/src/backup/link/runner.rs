@@ -47,7 +47,7 @@ impl Job for Links {
             if self.empty_at == Some(generation) {
                 return Ok(Next::Idle);
             }
-            let links = node.backups().await?.links;
+            let links = node.catalog().backups().await?.links;
             self.empty_at = links.is_empty().then_some(generation);
             self.running.sync(links.into_iter().map(|row| row.hub), |hub, tasks| {
                 let context = (Arc::clone(&self.service), hub.clone());

@@ -64,6 +64,7 @@ impl BackupService {
             };
             if let Some(writer) = self
                 .node
+                .catalog()
                 .hubs()
                 .await?
                 .iter()
@@ -102,6 +103,7 @@ impl BackupService {
                     positions.join(" ")
                 );
                 self.node
+                    .catalog()
                     .record_audit_event(by, audit_event(AdminOp::ReplayBackup, &target.name, &detail))
                     .await?;
                 submit_all(&hub, &archive.id, &mut pending).await;

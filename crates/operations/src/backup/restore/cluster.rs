@@ -50,7 +50,8 @@ impl BackupService {
     ) -> Result<ClusterPlan, OperationError> {
         require_edition(&self.node).await?;
         let url = request.from.parse::<Location>()?.url().to_owned();
-        let (jobs, existing) = (self.node.backups().await?.restores, self.node.hubs().await?);
+        let (jobs, existing) =
+            (self.node.catalog().backups().await?.restores, self.node.catalog().hubs().await?);
         let is_restored = |origin: Option<&Origin>| origin.is_some_and(|it| it.supersedes);
         if let Some(hub) =
             existing.iter().find(|hub| hub.name != HUB_DEFAULT && !is_restored(hub.origin.as_ref()))
@@ -60,7 +61,7 @@ impl BackupService {
                 hub.name
             )));
         }
-        let (bucket, own) = (self.stores.bucket(&url)?, self.node.backups().await?.cluster);
+        let (bucket, own) = (self.stores.bucket(&url)?, self.node.catalog().backups().await?.cluster);
         let mut snapshots = bucket.catalogs(request.cluster.as_deref()).await?;
         snapshots.retain(|snapshot| snapshot.cluster != own);
         let (mut snapshot, here) = (choose(&snapshots, &url)?.clone(), bucket.archive_ids().await?);
@@ -127,18 +128,19 @@ impl BackupService {
             let detail =
                 format!("audit event {} hash {}", snapshot.audit_number, hex::encode(&snapshot.audit_hash));
             self.node
+                .catalog()
                 .record_audit_event(by, audit_event(AdminOp::RestoreCluster, &snapshot.cluster, &detail))
                 .await?;
             let mut jobs = plan.earlier.clone();
             for hub in &plan.hubs {
                 jobs.push(self.begin_restore(hub, by).await?);
             }
-            let (existing, mut services) = (self.node.services().await?, snapshot.services.clone());
+            let (existing, mut services) = (self.node.catalog().services().await?, snapshot.services.clone());
             // Any other action would let a writer of the bucket run code.
             services.retain(|it| {
                 it.action() == ServiceAction::Import && existing.iter().all(|old| old.name != it.name)
             });
-            let known = self.node.credentials().await?;
+            let known = self.node.catalog().credentials().await?;
             let new =
                 snapshot.credentials.iter().filter(|it| known.iter().all(|known| known.name != it.name));
             let default = snapshot
@@ -157,10 +159,10 @@ impl BackupService {
             // Each restore that finishes meanwhile changes the version that a plan must name.
             let mut outcome = Ok(());
             for _ in 0..=jobs.len() {
-                let version = self.node.cluster_settings().await?.version;
+                let version = self.node.catalog().cluster_settings().await?.version;
                 let import =
                     ApplyPlan { token: self.stores.nonce(), version, steps: steps.clone(), request: None };
-                outcome = self.node.change_catalog("", Command::ApplyPlan(import)).await.map(drop);
+                outcome = self.node.catalog().change_hub("", Command::ApplyPlan(import)).await.map(drop);
                 if outcome.is_ok() {
                     break;
                 }

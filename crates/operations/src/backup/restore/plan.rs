@@ -46,7 +46,7 @@ impl BackupService {
     ) -> Result<RestorePlan, OperationError> {
         require_edition(&self.node).await?;
         let (Target::New(name) | Target::Replace(name)) = target;
-        let (layout, backups) = (self.node.layout().await?, self.node.backups().await?);
+        let (layout, backups) = (self.node.layout().await?, self.node.catalog().backups().await?);
         if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
             return Err(OperationError::RestoreRefused(format!(
                 "restore {} to {name:?} is still running; wait for it or cancel it",
@@ -60,7 +60,7 @@ impl BackupService {
         let source = &point.descriptor;
         // A replacement keeps today's policies: they describe the cluster, not the data.
         let wanted = match replaced {
-            Some(old) => publish::definition(old, &self.node.leases().await?),
+            Some(old) => publish::definition(old, &self.node.catalog().leases().await?),
             None => source.hub.clone(),
         };
         let wanted = CreateHub {
@@ -158,7 +158,7 @@ impl BackupService {
     pub async fn begin_restore(&self, plan: &RestorePlan, by: &str) -> Result<RestoreJob, OperationError> {
         let job = RestoreJob { by: by.to_owned(), ..plan.job.clone() };
         self.change(&plan.job.hub.name, by, Command::BeginRestore(Box::new(job))).await?;
-        let jobs = self.node.backups().await?.restores;
+        let jobs = self.node.catalog().backups().await?.restores;
         jobs.into_iter()
             .find(|job| job.hub.key == plan.job.hub.key)
             .ok_or_else(|| HubError::NotFound(plan.job.hub.name.clone()).into())
@@ -166,7 +166,7 @@ impl BackupService {
 
     /// A running restore, or its receipt.
     pub async fn restore_job(&self, id: u32) -> Result<RestoreJob, OperationError> {
-        let job = self.node.backups().await?.restores.into_iter().find(|job| job.id == id);
+        let job = self.node.catalog().backups().await?.restores.into_iter().find(|job| job.id == id);
         job.ok_or_else(|| OperationError::RestoreRefused(format!("there is no restore {id}")))
     }
 

@@ -99,7 +99,7 @@ impl RestoreHost for JobHost {
     }
 
     async fn lease(&self, hub: HubId) -> Result<Option<Lease>, Unavailable> {
-        Ok(self.node.leases().await?.into_iter().find(|lease| lease.hub == hub.0))
+        Ok(self.node.catalog().leases().await?.into_iter().find(|lease| lease.hub == hub.0))
     }
 
     async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, OperationError> {
@@ -122,7 +122,7 @@ impl RestoreHost for JobHost {
         if outage.partitions.is_empty() || !self.node.is_one_of_several() {
             return Ok(());
         }
-        let (recoveries, layout) = (self.node.recoveries().await?, self.node.layout().await?);
+        let (recoveries, layout) = (self.node.catalog().recoveries().await?, self.node.layout().await?);
         let next = layout.next_lineage(&view, &recoveries);
         let lineages = outage.partitions.iter().map(|it| ((view.id, *it), next)).collect();
         // The survivors are not sealed, so the fence must outlast their node leases too.

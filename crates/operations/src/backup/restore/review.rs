@@ -173,10 +173,12 @@ impl BackupService {
         by: &'a str,
     ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
         Box::pin(async move {
-            let mut jobs = self.node.backups().await?.restores;
+            let mut jobs = self.node.catalog().backups().await?.restores;
             jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
-            let (needs_approval, approvals) =
-                (self.node.cluster_settings().await?.needs_approval, self.replacement_approvals(by).await?);
+            let (needs_approval, approvals) = (
+                self.node.catalog().cluster_settings().await?.needs_approval,
+                self.replacement_approvals(by).await?,
+            );
             let is_cleared = |plan: &&RestorePlan| {
                 let (_, on, detail) = plan.job.audit_text();
                 let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
@@ -205,7 +207,7 @@ impl BackupService {
     }
 
     async fn replacement_approvals(&self, by: &str) -> Result<Vec<Approval>, HubError> {
-        let mut approvals = self.node.approvals().await?;
+        let mut approvals = self.node.catalog().approvals().await?;
         approvals.retain(|it| it.by == by && it.verb == "replace-hub" && self.now() < it.expires.into());
         Ok(approvals)
     }

@@ -36,7 +36,7 @@ impl Job for Restores {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let (host, mut jobs) =
-                (JobHost::new(&self.service.stores), self.service.node.backups().await?.restores);
+                (JobHost::new(&self.service.stores), self.service.node.catalog().backups().await?.restores);
             jobs.retain(|job| !self.ended.contains(&job.id));
             let (mut next, mut outcome) = (Next::Idle, Ok(()));
             for job in &jobs {
@@ -62,7 +62,7 @@ impl Job for Restores {
 
 impl BackupService {
     async fn replace_lost_founder(&self, job: &RestoreJob) -> Result<(), OperationError> {
-        if !self.node.leads_catalog() {
+        if !self.node.catalog().is_leader() {
             return Ok(());
         }
         let (layout, founder) = (self.node.layout().await?, NodeId(job.node));
