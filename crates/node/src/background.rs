@@ -27,7 +27,7 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
     tasks.spawn("evidence calls", node, |node, _| async move { node.serve_evidence().await });
     tasks.spawn("restart calls", node, |node, _| async move { node.serve_restarts().await });
     tasks.spawn("work report calls", node, |node, _| async move { work_reports::serve(&node).await });
-    tasks.spawn("app leases", node, |node, _| leases::run(node));
+    tasks.spawn("app leases", node, leases::run);
     tasks.spawn("failback", node, |node, _| leases::failback::run(node));
     leases::follow_driver::spawn(node, tasks);
 }
@@ -37,7 +37,7 @@ pub fn spawn_standalone(node: &Arc<Node>) {
     let tasks = node.tasks();
     JobSpec::on_every_node("layout").spawn(node, tasks, node, |node| PublishLayout { node, last_read: None });
     tasks.spawn("hub sync", node, |node, _| follow_late_changes(node));
-    tasks.spawn("app leases", node, |node, _| leases::run(node));
+    tasks.spawn("app leases", node, leases::run);
 }
 
 /// Feeds the catalog watch of a single server, as the reconciler does in a cluster.

@@ -6,6 +6,7 @@ mod commands;
 mod reads;
 mod watch;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use partition::mailbox::Admission;
 use peers::gateway::Gateway;
 use platform::Disk;
 use runtime::observe::metrics::Metrics;
+use runtime::tasks::Task;
 use tokio::sync::Notify;
 
 pub use self::watch::CatalogWatch;
@@ -64,6 +66,16 @@ impl CatalogClient {
     /// Whether this node leads the catalog.
     pub fn is_leader(&self) -> bool {
         self.member.route.at_home(|_| ()).is_some()
+    }
+
+    /// Reports an attempt of a task that needs the catalog. An unreachable catalog has its own finding.
+    pub(crate) fn report_attempt(&self, task: &Task, outcome: &Result<(), impl Display>) {
+        match outcome {
+            Err(why) if self.is_reachable() => {
+                task.failed(why);
+            }
+            Ok(()) | Err(_) => task.succeeded(),
+        }
     }
 
     /// Whether this node knows a leader and holds its node lease.

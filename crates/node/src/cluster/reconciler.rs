@@ -32,15 +32,11 @@ pub(crate) fn run(node: Arc<Node>, about: Option<RegisterNode>) -> BoxFuture<'st
 
 async fn reconcile(node: Arc<Node>, about: Option<RegisterNode>) {
     let rounds = async {
-        let mut driver = Driver::new(&node, about);
+        let (mut driver, task) = (Driver::new(&node, about), node.tasks.reporter("reconciler"));
         loop {
-            let pause = match driver.round().await {
-                Ok(()) => ROUND_INTERVAL,
-                Err(why) => {
-                    tracing::debug!(%why, "cannot reconcile with the catalog; retrying");
-                    RETRY_DELAY
-                }
-            };
+            let outcome = driver.round().await;
+            node.catalog.report_attempt(&task, &outcome);
+            let pause = if outcome.is_ok() { ROUND_INTERVAL } else { RETRY_DELAY };
             drop(tokio::time::timeout(pause, node.peer_handler.moved.notified()).await);
         }
     };

@@ -109,6 +109,11 @@ impl Supervisor {
         }));
     }
 
+    /// The handle with which a critical task reports its failures.
+    pub fn reporter(&self, name: &str) -> Task {
+        self.registry.register(name)
+    }
+
     fn track(&self, task: BoxFuture<'static, ()>) {
         let token = self.token.clone();
         let ancestors: Vec<_> = self.ancestors.iter().map(TaskTracker::token).collect();

@@ -29,6 +29,7 @@ use engine::time::Timestamp;
 use partition::dispatch::Owner;
 use partition::messages::{Event, Unavailable};
 use partition::runner::handle::BatchGuard;
+use runtime::tasks::Task;
 
 use self::pause::Pauses;
 use self::sites::SiteView;
@@ -41,19 +42,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The interval on the node that advances a move, and on all nodes while a move is due.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Runs lease passes. Never returns.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(node: Arc<Node>, task: Task) {
     let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
     let mut is_news = true;
     loop {
         let looked = node.look_at_leases(&mut watch, &mut pauses, is_news).await;
+        node.catalog.report_attempt(&task, &looked);
         let pause = match &looked {
             Ok(()) if node.catalog().is_leader() && node.moves_any(watch.leases()) => LOOK_AGAIN,
             Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
-            Ok(()) => LOOK_EVERY,
-            Err(why) => {
-                tracing::debug!(%why, "cannot read app leases from the catalog");
-                LOOK_EVERY
-            }
+            Ok(()) | Err(_) => LOOK_EVERY,
         };
         let told = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
         is_news = told.is_ok() || looked.is_err();
