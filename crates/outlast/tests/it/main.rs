@@ -24,6 +24,7 @@ mod dialects;
 mod drills;
 mod entities;
 mod explorer;
+mod guards;
 mod guides;
 mod isolation;
 mod javascript;
