@@ -285,7 +285,7 @@ impl WebhookSender {
 
     /// The partition is temporarily unavailable.
     pub fn on_unavailable(&mut self, now: Duration) {
-        self.pause_until = now + PAUSE_FIRST;
+        self.pause_until = now + RETRY.delay(1, None);
     }
 }
 
